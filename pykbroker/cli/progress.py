@@ -8,7 +8,7 @@ from __future__ import annotations
 import sys
 
 from pykbroker.machine.clock import SystemClock
-from pykbroker.text.terminal import display_width, terminal_width
+from pykbroker.text.terminal import display_width, escape_line, terminal_width
 
 UPDATE_INTERVAL_MS = 1000
 LOG_INTERVAL_MS = 15_000
@@ -42,6 +42,16 @@ class Progress:
             self._next_ms = now_ms + LOG_INTERVAL_MS
             print(text, file=sys.stderr, flush=True)
 
+    def notice(self, text: str) -> None:
+        """Print a line that stays."""
+        self._erase()
+        print(escape_line(text), file=sys.stderr, flush=True)
+
+    def _erase(self) -> None:
+        if self._width:
+            self._show("")
+            sys.stderr.write("\r")
+
     def _show(self, text: str) -> None:
         """Show the text, truncated to the terminal's width, because a wrapped line could not be erased."""
         columns = (terminal_width(sys.stderr) or len(text) + 1) - 1
@@ -56,6 +66,4 @@ class Progress:
         return self
 
     def __exit__(self, *_: object) -> None:
-        if self._width:
-            self._show("")
-            sys.stderr.write("\r")
+        self._erase()

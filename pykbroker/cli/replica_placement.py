@@ -1,91 +1,171 @@
-"""Replica placement for reassignments: balanced over brokers, spread over racks, and with few moves."""
+"""Plans where the replicas and the preferred leaders of a whole cluster go, as a pure function.
+
+As far as racks allow, the brokers' numbers of replicas differ by at most one, both within each topic and in total, and
+so do their numbers of preferred leaders. The plan has the fewest copies that achieve this for the replicas
+(reassigning/balancer.py). It then chooses each leader among the partition's replicas, which copies nothing.
+
+With one replication factor, even replicas always permit even leaders. With several they may not: a broker whose
+partitions all have a single replica must lead them all. The plan then chooses the leaders first, among all brokers, and
+places the other replicas around them. That can take a few more copies. If racks permit only either even replicas or even
+leaders, the replicas win.
+"""
 
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Hashable, Mapping, Sequence
-from typing import TypeVar
+from collections.abc import Collection, Mapping, Sequence
 
+from pykbroker.cli.reassigning.balancer import Balancer, Demand
+from pykbroker.client import TopicPartition
 from pykbroker.client.errors import CommandError
 
-Key = TypeVar("Key", bound=Hashable)
+Assignment = Mapping[TopicPartition, Sequence[int]]
+"""The replicas of each partition, with the preferred leader first."""
 Racks = Mapping[int, str]
 """Maps brokers to racks. If it is empty, all brokers are in one rack."""
 
 
-def place_topics(
-    current: Mapping[tuple[str, int], Sequence[int]],
+def place_replicas(
+    current: Assignment,
+    selected: Collection[TopicPartition],
     brokers: Sequence[int],
     racks: Racks,
-    count: int | None = None,
-) -> dict[tuple[str, int], list[int]]:
-    """Place each topic separately with `place_replicas`. By default, a topic keeps its replication factor."""
-    by_topic: dict[str, dict[tuple[str, int], Sequence[int]]] = defaultdict(dict)
-    for (topic, number), replicas in current.items():
-        by_topic[topic][topic, number] = replicas
-    total: Counter[int] = Counter()
-    assignment: dict[tuple[str, int], list[int]] = {}
-    for partitions in by_topic.values():
-        replication_factor = count or max(map(len, partitions.values()))
-        if replication_factor > len(brokers):
-            raise CommandError(
-                f"replication factor {replication_factor} exceeds the number of brokers, {len(brokers)}: {list(brokers)}"
-            )
-        assignment |= place_replicas(partitions, brokers, replication_factor, racks, total)
-    return assignment
-
-
-def place_replicas(
-    current: Mapping[Key, Sequence[int]],
-    brokers: Sequence[int],
-    count: int,
-    racks: Racks | None = None,
-    total: Counter[int] | None = None,
-) -> dict[Key, list[int]]:
-    """Return new replica lists that balance replicas and preferred leaders over the brokers as far as possible.
+    replication_factor: int | None = None,
+) -> Assignment:
+    """Spread the selected partitions evenly over the brokers, and return their new replicas.
 
     Args:
-        current: The replicas of each partition, with the preferred leader first.
-        count: The replication factor, at most the number of brokers.
-        total: The replica counts of other topics, which break ties. This topic's replicas are added to it.
+        current: All partitions of the cluster. Those that are not selected stay, and count as load.
+        replication_factor: By default, each partition keeps its own.
     """
-    total = Counter() if total is None else total
-    fair_share = -(-len(current) * count // len(brokers))
-    load: Counter[int] = Counter()
-    rack_of = {each: (racks or {}).get(each) for each in brokers}
-    rack_count = len({*rack_of.values()})
-
-    def may_join(broker: int, chosen: Sequence[int]) -> bool:
-        """Return whether a broker may hold another replica. Every rack must get one before any rack gets two."""
-        slots_left = count - len(chosen) - 1
-        covered = {rack_of[each] for each in chosen}
-        return slots_left >= 0 and (rack_of[broker] not in covered or rack_count - len(covered) <= slots_left)
-
-    kept: dict[Key, list[int]] = {}
-    for tp, replicas in current.items():
-        chosen = kept[tp] = []
-        for each in replicas:
-            if each in brokers and load[each] < fair_share and may_join(each, chosen):
-                chosen.append(each)
-        load.update(chosen)
-    for chosen in kept.values():
-        while len(chosen) < count:
-            candidates = [each for each in brokers if each not in chosen and may_join(each, chosen)]
-            least_loaded = min(candidates, key=lambda each: (load[each], total[each], each))
-            chosen.append(least_loaded)
-            load[least_loaded] += 1
-    total.update(load)
-    return balance_leaders(kept, -(-len(current) // len(brokers)))
-
-
-def balance_leaders(placed: Mapping[Key, Sequence[int]], fair_share: int) -> dict[Key, list[int]]:
-    """Put each partition's preferred leader first. It stays the same unless it already leads its fair share."""
-    leads: Counter[int] = Counter()
-    assignment = {}
-    for tp, replicas in placed.items():
-        first = (
-            replicas[0] if leads[replicas[0]] < fair_share else min(replicas, key=lambda each: leads[each])
+    candidates = dict.fromkeys(brokers)
+    demands = {
+        partition: Demand(
+            size=replication_factor or len(current[partition]),
+            start=current[partition],
+            holders=current[partition],
+            candidates=candidates,
         )
-        leads[first] += 1
-        assignment[tp] = [first, *(each for each in replicas if each != first)]
-    return assignment
+        for partition in selected
+    }
+    planner = Planner(current, brokers, racks)
+    plan = planner.place(demands)
+    if len({demand.size for demand in demands.values()}) == 1 or planner.has_even_leaders(plan):
+        return plan
+
+    # The second attempt depends only on `plan`. If it fails, it fails again in a second run, which then moves nothing.
+    for origin in current, plan:
+        alternative = planner.place_leaders_first(demands, origin)
+        if planner.has_even_leaders(alternative) and planner.loads(alternative) == planner.loads(plan):
+            return alternative
+    return plan
+
+
+def replace_brokers(
+    current: Assignment,
+    selected: Collection[TopicPartition],
+    leaving: Collection[int],
+    brokers: Sequence[int],
+    racks: Racks,
+) -> Assignment:
+    """Like `place_replicas`, but move only the replicas of the leaving brokers, to where they even out the most."""
+    candidates = dict.fromkeys(brokers)
+    demands = {
+        partition: Demand(
+            size=len(current[partition]),
+            start=(),
+            holders=current[partition],
+            candidates=candidates,
+            pinned=[broker for broker in current[partition] if broker not in leaving],
+        )
+        for partition in selected
+    }
+    return Planner(current, brokers, racks).place(demands)
+
+
+class Planner:
+    """Places some partitions of a cluster, and counts the others as load."""
+
+    def __init__(self, current: Assignment, brokers: Sequence[int], racks: Racks) -> None:
+        self._current = current
+        self._brokers = sorted(brokers)
+        self._racks = racks
+
+    def place(self, demands: Mapping[TopicPartition, Demand]) -> Assignment:
+        """Place the replicas, and then choose the leaders among them."""
+        for partition, demand in sorted(demands.items()):
+            require_enough_brokers(partition, demand)
+        staying = {partition: unmovable(replicas) for partition, replicas in self._current.items()}
+        balancer = Balancer({**staying, **demands}, self._brokers, self._racks)
+        balancer.even_out()
+        balancer.save_copies()
+
+        placed = {
+            partition: in_former_order(balancer.placed[partition], self._current[partition])
+            for partition in sorted(demands)
+        }
+        leader_demands = {}
+        for partition, replicas in placed.items():
+            eligible = [broker for broker in replicas if broker in demands[partition].candidates]
+            leader_demands[partition] = Demand(size=1, start=eligible, holders=eligible, candidates=eligible)
+        leaders = self._balance_leaders(leader_demands).placed
+        return {
+            partition: list(dict.fromkeys([*leaders[partition], *replicas]))
+            for partition, replicas in placed.items()
+        }
+
+    def place_leaders_first(self, demands: Mapping[TopicPartition, Demand], origin: Assignment) -> Assignment:
+        """Choose even leaders among all brokers, and place the other replicas, with few copies relative to `origin`."""
+        demands = {
+            partition: demand._replace(start=origin[partition], holders=origin[partition])
+            for partition, demand in demands.items()
+        }
+        balancer = self._balance_leaders(
+            {partition: demand._replace(size=1) for partition, demand in demands.items()}
+        )
+        balancer.save_copies()
+        return self.place(
+            {
+                partition: demand._replace(pinned=balancer.placed[partition])
+                for partition, demand in demands.items()
+            }
+        )
+
+    def has_even_leaders(self, plan: Assignment) -> bool:
+        leaders = Counter(replicas[0] for replicas in {**self._current, **plan}.values())
+        counts = [leaders[broker] for broker in self._brokers]
+        return max(counts, default=0) - min(counts, default=0) <= 1
+
+    def loads(self, plan: Assignment) -> dict[str | None, list[int]]:
+        """Return the sorted replica counts of each topic, and the totals as None. They are equal for equally even plans."""
+        counts: dict[str | None, Counter[int]] = defaultdict(Counter)
+        for (topic, _), replicas in {**self._current, **plan}.items():
+            counts[topic].update(replicas)
+            counts[None].update(replicas)
+        return {topic: sorted(each[broker] for broker in self._brokers) for topic, each in counts.items()}
+
+    def _balance_leaders(self, demands: Mapping[TopicPartition, Demand]) -> Balancer:
+        staying = {partition: unmovable(replicas[:1]) for partition, replicas in self._current.items()}
+        balancer = Balancer({**staying, **demands}, self._brokers, racks={})
+        balancer.even_out()
+        return balancer
+
+
+def unmovable(replicas: Sequence[int]) -> Demand:
+    return Demand(size=len(replicas), start=(), holders=replicas, candidates=(), pinned=replicas)
+
+
+def require_enough_brokers(partition: TopicPartition, demand: Demand) -> None:
+    available = {*demand.candidates, *demand.pinned}
+    if demand.size > len(available):
+        raise CommandError(
+            f"{partition[0]}: replication factor {demand.size} exceeds the number of brokers, {len(available)}:"
+            f" {sorted(available)}; add a broker, or lower it with `pykbroker reassign move --replicas`"
+        )
+
+
+def in_former_order(replicas: Collection[int], former: Sequence[int]) -> list[int]:
+    """Order the replicas so that each new one has the position of a former one that has left."""
+    added = iter(sorted(broker for broker in replicas if broker not in former))
+    ordered = [broker if broker in replicas else next(added, None) for broker in former]
+    return [broker for broker in [*ordered, *added] if broker is not None]

@@ -68,7 +68,7 @@ USABLE_VERSIONS: Mapping[str, Versions] = {
     "DeleteTopicsRequest": (1, 5),
     "DescribeAclsRequest": (1, 3),
     "DescribeConfigsRequest": (1, 4),
-    "DescribeLogDirsRequest": (0, 4),
+    "DescribeLogDirsRequest": (0, 5),
     "FetchRequest": (4, 12),
     "FindCoordinatorRequest": (1, 4),
     "InitProducerIdRequest": (0, 4),

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
 from pykbroker.client.cluster import Cluster
@@ -125,16 +125,44 @@ def alter_configs(
     cluster: Cluster, kind: int, name: str, changes: Mapping[str, str | None], dry_run: bool = False
 ) -> None:
     """Set each setting to its value, or reset it to the default if the value is None."""
-    rows = [
-        AlterableConfig(name=setting, config_operation=DELETE if value is None else SET, value=value)
-        for setting, value in changes.items()
-    ]
-    resource = AlterConfigsResource(resource_type=kind, resource_name=name, configs=rows)
+    resource = resource_with_changes(kind, name, changes)
     request = IncrementalAlterConfigsRequest(resources=[resource], validate_only=dry_run)
     node = target_node(kind, name)
     response = cluster.send(request, node)
     for row in response.responses:
         check_result(cluster, row, kind, name, "ALTER_CONFIGS")
+
+
+def describe_topic_configs(
+    cluster: Cluster, topics: Iterable[str], names: Sequence[str]
+) -> dict[str, dict[str, str]]:
+    """Return some settings of many topics, without the topics that no longer exist."""
+    resources = [
+        DescribeConfigsResource(resource_type=TOPIC, resource_name=topic, configuration_keys=names)
+        for topic in topics
+    ]
+    values = {}
+    for row in cluster.send(DescribeConfigsRequest(resources=resources)).results:
+        if row.error_code != ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
+            require_success(row, f"topic {row.resource_name}", "DESCRIBE_CONFIGS")
+            values[row.resource_name] = {each.name: each.value or "" for each in row.configs}
+    return values
+
+
+def alter_topic_configs(cluster: Cluster, changes: Mapping[str, Mapping[str, str | None]]) -> None:
+    """Like `alter_configs`, for many topics in one request. A topic that no longer exists is skipped."""
+    resources = [resource_with_changes(TOPIC, topic, each) for topic, each in changes.items()]
+    for row in cluster.send(IncrementalAlterConfigsRequest(resources=resources)).responses:
+        if row.error_code != ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
+            require_success(row, f"topic {row.resource_name}", "ALTER_CONFIGS")
+
+
+def resource_with_changes(kind: int, name: str, changes: Mapping[str, str | None]) -> AlterConfigsResource:
+    rows = [
+        AlterableConfig(name=setting, config_operation=DELETE if value is None else SET, value=value)
+        for setting, value in changes.items()
+    ]
+    return AlterConfigsResource(resource_type=kind, resource_name=name, configs=rows)
 
 
 def check_result(

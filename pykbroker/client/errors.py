@@ -46,9 +46,15 @@ class CommandError(StartError):
     """An error that ends a command, by default with exit code 1. `is_final` means that a retry would fail too."""
 
     is_final = False
+    code: ErrorCode | None = None
+    """The error that a broker has returned, if that is the cause."""
 
     def __init__(self, message: str, exit_code: int = 1) -> None:
         super().__init__(message, exit_code)
+
+    @property
+    def is_unauthorized(self) -> bool:
+        return self.code in PROTECTED_RESOURCES
 
 
 class NotFound(CommandError):
@@ -94,6 +100,7 @@ def broker_error(code: int, message: str | None, subject: str, needs: str = "DES
         )
     failed = CommandError(f"{subject}: {reason} ({known.name}){f'; {hint}' if hint else ''}")
     failed.is_final = not known.retriable
+    failed.code = known
     return failed
 
 

@@ -1,23 +1,27 @@
-"""Reassignment requests: ListPartitionReassignments and AlterPartitionReassignments."""
+"""Reassignment requests: ListPartitionReassignments, AlterPartitionReassignments and ElectLeaders."""
 
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import NamedTuple
 
 from pykbroker.client import TopicPartition
 from pykbroker.client.cluster import Cluster
 from pykbroker.client.errors import require_success
+from pykbroker.client.topic_lookup import group_by_topic
 from wire.messages.alter_partition_reassignments import (
     AlterPartitionReassignmentsRequest,
     ReassignablePartition,
     ReassignableTopic,
 )
+from wire.messages.elect_leaders import ElectLeadersRequest, TopicPartitions
 from wire.messages.list_partition_reassignments import (
     ListPartitionReassignmentsRequest,
 )
-from wire.messages.metadata import MetadataRequest
+
+PREFERRED = 0
+ELECTION_TIMEOUT_MS = 20_000  # This is shorter than the client's request timeout.
 
 
 class PartitionReassignment(NamedTuple):
@@ -56,7 +60,13 @@ def alter_reassignments(
             require_success(each, f"{row.name}-{each.partition_index}", "ALTER")
 
 
-def broker_racks(cluster: Cluster, nodes: Sequence[int]) -> dict[int, str]:
-    """Return the racks of those of the brokers that have one."""
-    brokers = cluster.metadata(MetadataRequest(topics=[])).brokers
-    return {each.node_id: each.rack for each in brokers if each.node_id in nodes and each.rack}
+def elect_preferred_leaders(cluster: Cluster, partitions: Iterable[TopicPartition]) -> None:
+    """Request a preferred election. The metadata then shows for which partitions it has succeeded."""
+    rows = [
+        TopicPartitions(topic=topic, partitions=numbers)
+        for topic, numbers in group_by_topic(partitions).items()
+    ]
+    request = ElectLeadersRequest(
+        election_type=PREFERRED, topic_partitions=rows, timeout_ms=ELECTION_TIMEOUT_MS
+    )
+    require_success(cluster.send_to_controller(request), "leader election", "ALTER")

@@ -76,3 +76,11 @@ def join_first(names: Sequence[str], limit: int = 10) -> str:
 def pluralize(number: int, noun: str) -> str:
     """Format a count with its noun: "1 partition", "2 partitions"."""
     return f"{number} {noun}{'' if number == 1 else 's'}"
+
+
+def format_bytes(size: int) -> str:
+    """Format a size with decimal units: "512 B", "1.5 MB"."""
+    for unit, factor in (("TB", 10**12), ("GB", 10**9), ("MB", 10**6), ("kB", 10**3)):
+        if size >= factor:
+            return f"{size / factor:.1f} {unit}"
+    return f"{size} B"

@@ -10,12 +10,12 @@ from pykbroker.cli.options import flag, option
 from pykbroker.cli.tables import print_lines
 from pykbroker.client import TopicPartition
 from pykbroker.client.errors import CommandError, require_success
+from pykbroker.client.reassignment_requests import ELECTION_TIMEOUT_MS
 from pykbroker.client.topic_lookup import group_by_topic
 from wire.errors import ErrorCode
 from wire.messages.elect_leaders import ElectLeadersRequest, TopicPartitions
 
 TYPES = ("preferred", "unclean")
-TIMEOUT_MS = 20_000  # This is shorter than the client's request timeout.
 
 
 @script(
@@ -58,7 +58,7 @@ def kafka_leader_election(
     request = ElectLeadersRequest(
         election_type=TYPES.index(election_type.lower()),
         topic_partitions=None if all_partitions else rows,
-        timeout_ms=TIMEOUT_MS,
+        timeout_ms=ELECTION_TIMEOUT_MS,
     )
     response = cluster.send_to_controller(request)
     require_success(response, "leader election", "ALTER")

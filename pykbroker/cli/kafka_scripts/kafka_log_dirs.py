@@ -1,7 +1,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 
 from pykbroker.cli.client_options import CLUSTER, Cluster
 from pykbroker.cli.kafka_scripts.java_errors import java_exception
@@ -9,9 +9,9 @@ from pykbroker.cli.kafka_scripts.script import script
 from pykbroker.cli.options import flag, option
 from pykbroker.cli.reassign import parse_broker_ids
 from pykbroker.cli.tables import print_lines
-from pykbroker.client.errors import CommandError, require_success
+from pykbroker.client.errors import CommandError
+from pykbroker.client.log_dir_requests import LogDirs, describe_log_dirs
 from pykbroker.text.words import parse_list
-from wire.messages.describe_log_dirs import DescribeLogDirsRequest, DescribeLogDirsResult
 
 
 @script(
@@ -41,13 +41,7 @@ def kafka_log_dirs(
     print_lines(log_dirs_as_json(by_broker, {*parse_list(topics)}))
 
 
-def describe_log_dirs(cluster: Cluster, node: int) -> Sequence[DescribeLogDirsResult]:
-    response = cluster.send(DescribeLogDirsRequest(topics=None), node)
-    require_success(response, f"log directories of broker {node}")
-    return response.results
-
-
-def log_dirs_as_json(by_broker: Mapping[int, Sequence[DescribeLogDirsResult]], topics: set[str]) -> str:
+def log_dirs_as_json(by_broker: Mapping[int, LogDirs], topics: set[str]) -> str:
     """Format the log directories as Kafka's script does. An empty `topics` selects all."""
     brokers = [
         {

@@ -12,7 +12,8 @@ from pykbroker.cli.kafka_scripts.log_dir_moves import Replica
 from pykbroker.cli.kafka_scripts.script import script
 from pykbroker.cli.options import flag, option
 from pykbroker.cli.reassign import parse_broker_ids
-from pykbroker.cli.replica_placement import place_topics
+from pykbroker.cli.reassigning.plans import plan_move
+from pykbroker.cli.reassigning.snapshot import read_snapshot
 from pykbroker.cli.tables import print_lines
 from pykbroker.client import TopicPartition, reassignment_requests
 from pykbroker.client.errors import CommandError
@@ -210,13 +211,14 @@ def assignment_of(topics: Iterable[MetadataResponseTopic]) -> dict[TopicPartitio
 def generate(cluster: Cluster, topics: Sequence[str], brokers: Sequence[int], by_racks: bool) -> None:
     """Print the current and a proposed assignment, using those of `brokers` that are online."""
     assignment = fetch_assignment(cluster, topics)
-    online = [node for node in cluster.nodes() if node in brokers]
-    racks = reassignment_requests.broker_racks(cluster, online) if by_racks else {}
+    snapshot = read_snapshot(cluster)
+    online = [node for node in snapshot.brokers if node in brokers]
+    racks = {node: snapshot.racks[node] for node in online if by_racks and node in snapshot.racks}
     if racks and len(racks) < len(online):
         raise CommandError(
             f"Not all brokers have rack information, only {[*racks]}: add --disable-rack-aware"
         )
-    new = place_topics(assignment, online, racks)
+    new = plan_move(snapshot, set(topics), online, racks, replication_factor=None)
     print_lines(f"Current partition replica assignment\n{current_assignment_json(assignment, cluster)}\n")
     print_lines(f"Proposed partition reassignment configuration\n{plan_as_json(new)}")
 

@@ -6,10 +6,10 @@ from collections import defaultdict
 from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
-from pykbroker.cli.kafka_scripts.kafka_log_dirs import describe_log_dirs
 from pykbroker.cli.tables import print_lines
 from pykbroker.client.cluster import Cluster, attempts
 from pykbroker.client.errors import CommandError, broker_error
+from pykbroker.client.log_dir_requests import describe_log_dirs
 from pykbroker.client.topic_lookup import group_by_topic
 from wire.errors import ErrorCode
 from wire.messages.alter_replica_log_dirs import (

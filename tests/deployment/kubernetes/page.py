@@ -9,6 +9,7 @@ import shutil
 import subprocess
 import sys
 import textwrap
+from collections import Counter
 from contextlib import contextmanager
 from pathlib import Path
 
@@ -91,9 +92,15 @@ class Installation:
             "log_level": 0,
         }
 
-    def brokers_with_replicas(self):
-        topic = AdminClient(self.client_settings()).list_topics(timeout=DEADLINE_S).topics["orders"]
-        return {broker for partition in topic.partitions.values() for broker in partition.replicas}
+    def partitions(self):
+        topics = AdminClient(self.client_settings()).list_topics(timeout=DEADLINE_S).topics.values()
+        return [partition for topic in topics for partition in topic.partitions.values()]
+
+    def verify_balance(self, brokers):
+        """Check that exactly these brokers have replicas, and that their numbers differ by at most one."""
+        replicas = Counter(broker for partition in self.partitions() for broker in partition.replicas)
+        assert replicas.keys() == set(brokers)
+        assert max(replicas.values()) - min(replicas.values()) <= 1
 
     @contextmanager
     def under_load(self, during):
@@ -144,13 +151,17 @@ def test_drain_evicts_the_pod(installation):
 
 
 def test_cluster_scales_to_five_brokers_and_back(installation):
+    """Small topics are the hard case, because each of them is even without the new brokers."""
+    small_topics = " ".join(f"small-{number}" for number in range(20))
+    installation.shell(f"admin topic create {small_topics} --partitions 1")
     with installation.under_load("the scaling"):
         installation.follow(section(PAGE, "Scale out"))
-        assert installation.brokers_with_replicas() == {0, 1, 2, 3, 4}
+        installation.verify_balance(range(5))
         installation.verify_pods()
         installation.follow(section(PAGE, "Scale in"))
-    assert installation.brokers_with_replicas() == {0, 1, 2}
+    installation.verify_balance(range(3))
     assert len(installation.values_of("pods", "metadata.uid")) == 3
+    installation.shell(f"admin topic delete {small_topics} --yes")
 
 
 def test_pod_catches_up_on_a_new_volume(installation):

@@ -1,21 +1,17 @@
-"""`pykbroker reassign`, `kafka-reassign-partitions` and replica placement."""
+"""`pykbroker reassign move` and `kafka-reassign-partitions`."""
 
 from __future__ import annotations
 
 import json
-from collections import Counter
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
 import pytest
-from hypothesis import given, settings
-from hypothesis import strategies as st
 
 from pykbroker.cli.kafka_scripts.kafka_reassign_partitions import current_assignment_json
 from pykbroker.cli.kafka_scripts.log_dir_moves import Replica, ReplicaLocation, format_move_status
 from pykbroker.cli.kafka_scripts.reassignment_throttles import plan_moves
-from pykbroker.cli.replica_placement import place_replicas, place_topics
 from pykbroker.client.cluster import Cluster as ClusterClient
 from pykbroker.client.reassignment_requests import PartitionReassignment, list_reassignments
 from pykbroker.testing import Broker, Cluster
@@ -23,56 +19,6 @@ from tests.support.cli.fixtures import Run
 from tests.support.waiting import eventually
 from wire.errors import ErrorCode
 from wire.messages.list_partition_reassignments import ListPartitionReassignmentsResponse
-
-
-@settings(max_examples=30)
-@given(st.data())
-def test_replicas_are_spread_evenly(data: st.DataObject) -> None:
-    brokers = list(range(data.draw(st.integers(1, 6))))
-    count = data.draw(st.integers(1, len(brokers)))
-    old = st.lists(st.integers(0, 9), min_size=1, max_size=4, unique=True)
-    now = dict(enumerate(data.draw(st.lists(old, min_size=1, max_size=12))))
-    placed = place_replicas(now, brokers, count)
-    assert placed.keys() == now.keys()
-    for replicas in placed.values():
-        assert len(set(replicas)) == len(replicas) == count
-        assert set(replicas) <= set(brokers)
-    load = Counter(each for replicas in placed.values() for each in replicas)
-    assert max(load.values()) <= -(-len(now) * count // len(brokers)) + 1
-    assert place_replicas(placed, brokers, count).keys() == placed.keys()
-
-
-def test_balanced_assignment_is_kept() -> None:
-    now = {0: [1, 2], 1: [2, 3], 2: [3, 1]}
-    assert place_replicas(now, [1, 2, 3], 2) == now
-    assert place_replicas({0: [1], 1: [1]}, [1, 2], 1) == {0: [1], 1: [2]}
-    assert place_replicas(now, [1, 2, 4], 2)[0] == [1, 2]
-
-
-@settings(max_examples=50)
-@given(st.data())
-def test_replicas_are_in_different_racks(data: st.DataObject) -> None:
-    """Every rack gets one replica before any gets a second, whatever the old assignment was."""
-    brokers = list(range(data.draw(st.integers(1, 6))))
-    racks = {each: data.draw(st.sampled_from("abc")) for each in brokers}
-    count = data.draw(st.integers(1, len(brokers)))
-    old = st.lists(st.integers(0, 9), min_size=1, max_size=4, unique=True)
-    now = dict(enumerate(data.draw(st.lists(old, min_size=1, max_size=12))))
-    for replicas in place_replicas(now, brokers, count, racks).values():
-        assert len({*replicas}) == len(replicas) == count
-        assert len({racks[each] for each in replicas}) == min(count, len({*racks.values()}))
-
-
-def test_topics_keep_their_replication_factor() -> None:
-    """Single-partition topics do not all go to the same broker."""
-    now = {("a", 0): [8, 9], ("b", 0): [9], ("c", 0): [9]}
-    new = place_topics(now, [1, 2, 3, 4], {})
-    assert {partition: len(replicas) for partition, replicas in new.items()} == {
-        ("a", 0): 2,
-        ("b", 0): 1,
-        ("c", 0): 1,
-    }
-    assert sorted(each for replicas in new.values() for each in replicas) == [1, 2, 3, 4]
 
 
 @pytest.fixture(scope="module")
@@ -88,7 +34,7 @@ def test_move_reassigns_a_topic(run_plain: Run, cluster: Cluster, monkeypatch: p
     planned = run_plain(*move)
     assert len(planned.json) == 2
     assert planned.err == "Nothing was changed. Add --execute to start the reassignment.\n"
-    assert run_plain(*move, "--execute", "--wait").err == "The reassignment is complete.\n"
+    assert run_plain(*move, "--execute", "--wait").err.endswith("The reassignment is complete.\n")
     assert not run_plain("reassign", "list", "--output", "json", *where).json
     (described,) = run_plain("topic", "describe", "orders", "--output", "json", *where).json
     assert [len(each["replicas"]) for each in described["partitions"]] == [2, 2]

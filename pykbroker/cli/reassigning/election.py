@@ -1,0 +1,72 @@
+"""The preferred election that ends a reassignment. Without it, a leader that keeps its replica also keeps leading."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from pykbroker.cli.progress import Progress
+from pykbroker.cli.reassigning.delays import Delays, format_partitions
+from pykbroker.cli.reassigning.snapshot import read_partitions
+from pykbroker.client import TopicPartition, reassignment_requests
+from pykbroker.client.cluster import RESTART_TIMEOUT_MS, Cluster
+from pykbroker.machine.clock import SystemClock
+from pykbroker.text.words import pluralize
+
+BATCH_SIZE = 50
+
+
+class PreferredElection:
+    """Elects the preferred leaders of partitions, in batches.
+
+    It waits for a preferred leader that is down. One that runs gets `RESTART_TIMEOUT_MS` to catch up, because a
+    replica that stays out of sync must not block a reassignment that is otherwise complete.
+    """
+
+    def __init__(self, cluster: Cluster, partitions: Iterable[TopicPartition], line: Progress) -> None:
+        self._cluster = cluster
+        self._pending = list(partitions)
+        self._line = line
+        self._delays = Delays(line.notice)
+        self._clock = SystemClock()
+        self._deadline_ms = self._clock.monotonic_ms() + RESTART_TIMEOUT_MS
+
+    def step(self) -> bool:
+        """Elect those that are in sync, and return whether the election is over."""
+        states = read_partitions(self._cluster, {topic for topic, _ in self._pending})
+        now_ms = self._clock.monotonic_ms()
+        causes = {}
+        electable = []
+        is_waiting_for_broker = False
+        for partition in self._pending:
+            state = states.get(partition)
+            if state is None or state.leader == state.replicas[0]:
+                continue
+            preferred = state.replicas[0]
+            if preferred not in self._cluster.nodes():
+                causes[partition] = f"the preferred leader, broker {preferred}, is down"
+                is_waiting_for_broker = True
+            elif preferred not in state.in_sync:
+                causes[partition] = f"the preferred leader, broker {preferred}, is not in sync"
+            else:
+                causes[partition] = f"the controller does not elect the preferred leader, broker {preferred}"
+                electable.append(partition)
+        self._delays.update(causes, now_ms)
+
+        if is_waiting_for_broker or len(causes) < len(self._pending):
+            self._deadline_ms = now_ms + RESTART_TIMEOUT_MS
+        self._pending = list(causes)
+        if self._pending and now_ms >= self._deadline_ms:
+            self._line.notice(
+                f"The preferred leaders of {format_partitions(self._pending)} could not be elected."
+                " Run `pykbroker kafka-leader-election` when they are in sync."
+            )
+            return True
+
+        for first in range(0, len(electable), BATCH_SIZE):
+            self._line.update(
+                f"Electing the preferred leaders of {pluralize(len(electable) - first, 'partition')}"
+            )
+            reassignment_requests.elect_preferred_leaders(
+                self._cluster, electable[first : first + BATCH_SIZE]
+            )
+        return not self._pending

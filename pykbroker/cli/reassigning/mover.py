@@ -1,0 +1,253 @@
+"""Executes a plan, a few partitions at a time, while brokers and controllers may come and go.
+
+Every reassignment changes the partition's leader epoch twice, and creates and deletes logs. Thousands at once keep the
+brokers busy for seconds, during which producers wait. The mover therefore keeps `MAX_IN_FLIGHT` partitions moving, and
+starts another whenever one is complete. At the end it elects the preferred leaders.
+
+Each step reads the state of the partitions, and derives its requests from that. So a step that fails can simply be
+repeated, even if its request took effect. For the same reason the mover stores nothing: a later run plans from the
+targets of the ongoing reassignments, and adopts them.
+
+A partition of the plan is in one of these states:
+
+    waiting     it has the replicas that it had in the snapshot
+    in flight   it is being reassigned to its target
+    complete    it has its target replicas
+
+It can also look different, because brokers learn of a change a moment after the controller. If that lasts for
+`SETTLE_MS`, someone else has cancelled or changed the reassignment, and the mover fails instead of overruling them.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from itertools import islice
+
+from pykbroker.cli.kafka_scripts.reassignment_throttles import Move
+from pykbroker.cli.progress import Progress
+from pykbroker.cli.reassigning.copy_monitor import CopyMonitor
+from pykbroker.cli.reassigning.delays import REPORT_AFTER_MS, Delays, format_partitions
+from pykbroker.cli.reassigning.election import PreferredElection
+from pykbroker.cli.reassigning.snapshot import (
+    Disks,
+    PartitionState,
+    Snapshot,
+    read_partitions,
+    read_reachable_disks,
+)
+from pykbroker.cli.reassigning.throttle import Throttle
+from pykbroker.cli.replica_placement import Assignment
+from pykbroker.client import TopicPartition, reassignment_requests
+from pykbroker.client.cluster import Cluster
+from pykbroker.client.errors import BrokerUnavailable, CommandError
+from pykbroker.machine import system
+from pykbroker.machine.clock import SystemClock
+from pykbroker.text.words import pluralize
+
+MAX_IN_FLIGHT = 50
+STEP_INTERVAL_S = 0.1
+MEASURE_INTERVAL_MS = 1000
+SETTLE_MS = 15_000
+"""How long the brokers may disagree about a partition or a broker, before a surprise or a rejection is final."""
+
+States = Mapping[TopicPartition, PartitionState]
+
+
+class Mover:
+    """Moves partitions to their target replicas.
+
+    Args:
+        plan: The target of each partition that the command covers, even if it is there already.
+        rate: The throttle, in bytes per second and broker.
+    """
+
+    def __init__(
+        self, cluster: Cluster, snapshot: Snapshot, disks: Disks, plan: Assignment, rate: int | None
+    ) -> None:
+        self._cluster = cluster
+        self._plan = plan
+        self._rate = rate
+        self._clock = SystemClock()
+        self._line = Progress(in_logs=True)
+        self._delays = Delays(self._line.notice)
+        self._throttle = Throttle(cluster, rate, plan, self._line.notice)
+
+        states = {partition: snapshot.partitions[partition] for partition in unfinished_moves(snapshot, plan)}
+        self._waiting = {each: state for each, state in states.items() if state.replicas != plan[each]}
+        self._in_flight = {each: state for each, state in states.items() if state.replicas == plan[each]}
+        self._surprised_ms: dict[TopicPartition, int] = {}
+        self._monitor = CopyMonitor(plan, states, disks, self._clock.monotonic_ms())
+
+    def run(self) -> None:
+        """Return when all partitions have their target replicas and their preferred leaders."""
+        with self._line:
+            try:
+                if self._rate is None:
+                    self._repeat(self._remove_throttle)
+                self._repeat(self._move_step)
+                self._repeat(self._remove_throttle)
+                self._repeat(PreferredElection(self._cluster, self._plan, self._line).step)
+            except BaseException:
+                self._explain_interruption()
+                raise
+
+    def _explain_interruption(self) -> None:
+        if self._in_flight:
+            self._line.notice(
+                f"The brokers continue to move up to {pluralize(len(self._in_flight), 'partition')}."
+            )
+        if self._throttle.is_set:
+            self._line.notice("The throttle stays. Run the same command again to finish, and to remove it.")
+        elif self._in_flight:
+            self._line.notice("Run the same command again to finish.")
+
+    def _repeat(self, step: Callable[[], bool]) -> None:
+        """Repeat a step until it returns True. Outages only delay it, and other errors end it if they persist."""
+        succeeded_ms = self._clock.monotonic_ms()
+        outage_ms = succeeded_ms
+        while True:
+            try:
+                if step():
+                    return
+                succeeded_ms = self._clock.monotonic_ms()
+            except CommandError as error:
+                now_ms = self._clock.monotonic_ms()
+                if is_outage(error):
+                    outage_ms = now_ms
+                    if now_ms - succeeded_ms >= REPORT_AFTER_MS:
+                        self._delays.report("the cluster", str(error), now_ms)
+                else:
+                    has_persisted = now_ms - max(succeeded_ms, outage_ms) >= SETTLE_MS
+                    if has_persisted or error.is_unauthorized or isinstance(error, ChangedByOthers):
+                        raise
+            system.time.sleep(STEP_INTERVAL_S)
+
+    def _remove_throttle(self) -> bool:
+        self._throttle.remove()
+        return True
+
+    def _move_step(self) -> bool:
+        """Start as many moves as there are free slots, and return whether all moves are complete."""
+        watched = dict.fromkeys(
+            [*self._in_flight, *self._surprised_ms, *islice(self._waiting, MAX_IN_FLIGHT)]
+        )
+        states = read_partitions(self._cluster, {topic for topic, _ in watched})
+        for partition in watched:
+            self._follow(partition, states.get(partition))
+        self._handle_surprises(states)
+        if not self._waiting and not self._in_flight:
+            return True
+
+        ready = []
+        obstacles = {}
+        for partition in watched:
+            if partition not in self._waiting:
+                continue
+            obstacles[partition] = self._obstacle(partition, states.get(partition))
+            if obstacles[partition] is None:
+                ready.append(partition)
+            else:
+                # It goes to the end of the queue, so that it does not block the others.
+                self._waiting[partition] = self._waiting.pop(partition)
+        self._delays.update(obstacles, self._clock.monotonic_ms())
+        if self._clock.monotonic_ms() - self._monitor.measured_ms >= MEASURE_INTERVAL_MS:
+            self._show_progress()
+
+        may_be_cancelled = any(partition in states for partition in self._surprised_ms)
+        free_slots = 0 if may_be_cancelled else max(MAX_IN_FLIGHT - len(self._in_flight), 0)
+        self._start({partition: states[partition] for partition in ready[:free_slots]})
+        return False
+
+    def _follow(self, partition: TopicPartition, state: PartitionState | None) -> None:
+        """Record the state in which a partition is now."""
+        replicas = None if state is None else state.replicas
+        is_still_waiting = partition in self._waiting and replicas == self._waiting[partition].replicas
+        if is_still_waiting:
+            self._surprised_ms.pop(partition, None)
+        elif state is None or replicas != self._plan[partition]:
+            self._surprised_ms.setdefault(partition, self._clock.monotonic_ms())
+        elif state.is_moving:
+            self._mark_in_flight(partition, state)
+        else:
+            self._finish(partition)
+
+    def _mark_in_flight(self, partition: TopicPartition, state: PartitionState) -> None:
+        self._waiting.pop(partition, None)
+        self._surprised_ms.pop(partition, None)
+        self._in_flight[partition] = state
+
+    def _finish(self, partition: TopicPartition) -> None:
+        self._waiting.pop(partition, None)
+        self._surprised_ms.pop(partition, None)
+        self._in_flight.pop(partition, None)
+        self._monitor.finish(partition)
+
+    def _handle_surprises(self, states: States) -> None:
+        """Fail if others have changed a partition, and skip the partitions that they have deleted."""
+        now_ms = self._clock.monotonic_ms()
+        overdue = [each for each, since_ms in self._surprised_ms.items() if now_ms - since_ms >= SETTLE_MS]
+        if changed := [partition for partition in overdue if partition in states]:
+            raise ChangedByOthers(
+                f"someone else has cancelled or changed the reassignment of {format_partitions(changed)}"
+            )
+        for partition in overdue:
+            self._finish(partition)
+
+    def _start(self, starting: States) -> None:
+        copies = {}
+        for partition, state in {**self._in_flight, **starting}.items():
+            if destinations := state.destinations(self._plan[partition]):
+                copies[partition] = Move(frozenset(state.holders), frozenset(destinations))
+        self._throttle.limit(copies)
+
+        if starting:
+            reassignment_requests.alter_reassignments(
+                self._cluster, {each: self._plan[each] for each in starting}
+            )
+        for partition, state in starting.items():
+            self._mark_in_flight(partition, state)
+
+    def _obstacle(self, partition: TopicPartition, state: PartitionState | None) -> str | None:
+        """Return why the metadata does not let the partition be copied now, or None if it does."""
+        if state is None:
+            return "the topic seems to have been deleted, and will be skipped"
+        if state.leader is None:
+            return "there is no leader to copy from"
+        for broker in state.destinations(self._plan[partition]):
+            if broker not in self._cluster.nodes():
+                return f"broker {broker} is down; start it, or drain it"
+        return None
+
+    def _show_progress(self) -> None:
+        brokers = {
+            broker
+            for each, state in self._in_flight.items()
+            for broker in (*state.holders, *self._plan[each])
+        }
+        disks = read_reachable_disks(self._cluster, brokers, list(self._in_flight))
+        now_ms = self._clock.monotonic_ms()
+        self._monitor.record(self._in_flight, disks, now_ms)
+        self._line.update(self._monitor.describe())
+        causes = {
+            partition: self._obstacle(partition, state) or self._monitor.problem(partition, state)
+            for partition, state in self._in_flight.items()
+            if partition not in self._surprised_ms
+        }
+        self._delays.update(causes, now_ms)
+
+
+class ChangedByOthers(CommandError):
+    """A partition no longer has the replicas that the plan expects."""
+
+
+def unfinished_moves(snapshot: Snapshot, plan: Assignment) -> Assignment:
+    """Return the part of a plan that is not complete yet."""
+    return {
+        partition: target
+        for partition, target in plan.items()
+        if snapshot.partitions[partition].is_moving or snapshot.partitions[partition].replicas != target
+    }
+
+
+def is_outage(error: CommandError) -> bool:
+    return isinstance(error, BrokerUnavailable) or (error.code is not None and error.code.retriable)
