@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import shutil
 import sys
 import tempfile
 import time
@@ -45,7 +46,7 @@ def chosen_brokers(arguments: argparse.Namespace) -> list[str]:
 
 
 class Node(BrokerProcess):
-    """A pykbroker that is both a broker and a voter, with metrics enabled."""
+    """A pykbroker with metrics enabled. It is also a voter if `voters` has an address for its ID."""
 
     name = "pykbroker"
     start_timeout_s = TIMEOUT_S
@@ -56,15 +57,24 @@ class Node(BrokerProcess):
         super().__init__(folder / f"node-{node_id}")
         self.bootstrap = f"127.0.0.1:{free_port()}"
         self._program = program
+        self._voters = voters
+        self._shared_settings = settings
         self._settings = settings | {
             "node.id": node_id,
-            "process.roles": "broker,controller",
+            "process.roles": "broker",
             "controller.listener.names": "CONTROLLER",
             "controller.quorum.voters": ",".join(f"{number}@{voter}" for number, voter in enumerate(voters)),
-            "listeners": f"PLAINTEXT://{self.bootstrap},CONTROLLER://{voters[node_id]}",
+            "listeners": f"PLAINTEXT://{self.bootstrap}",
             "log.dirs": self.work_dir / "data",
             "pykbroker.metrics.listen": f"127.0.0.1:{free_port()}",
         }
+        if node_id < len(voters):
+            self._settings["process.roles"] = "broker,controller"
+            self._settings["listeners"] = f"PLAINTEXT://{self.bootstrap},CONTROLLER://{voters[node_id]}"
+
+    def sibling(self, node_id: int) -> Node:
+        """Return another node of the same cluster."""
+        return Node(self._program, self.work_dir.parent, node_id, self._voters, self._shared_settings)
 
     def command(self) -> list[str]:
         return [*self._program, "serve", *(f"--set={name}={value}" for name, value in self._settings.items())]
@@ -72,6 +82,7 @@ class Node(BrokerProcess):
 
 class RunningCluster:
     def __init__(self, cluster: Cluster) -> None:
+        self._cluster = cluster
         self.nodes = cluster.nodes
         self.bootstrap = cluster.bootstrap
         self.admin = AdminClient({"bootstrap.servers": self.bootstrap, "log_level": 0})
@@ -79,6 +90,23 @@ class RunningCluster:
     @property
     def pids(self) -> tuple[int, ...]:
         return tuple(node.pid for node in self.nodes if node.running)
+
+    def grow(self, size: int) -> None:
+        """Start pykbroker nodes that are not voters, until the cluster has this size."""
+        added = [self.nodes[0].sibling(node_id) for node_id in range(len(self.nodes), size)]
+        self.nodes += added
+        for node in added:
+            node.launch()
+        for node in added:
+            node.wait_ready()
+        self._cluster.wait_complete()
+
+    def shrink(self, size: int) -> None:
+        """Stop the last nodes and delete their data, until the cluster has this size."""
+        while len(self.nodes) > size:
+            self.nodes[-1].stop()
+            shutil.rmtree(self.nodes.pop().work_dir)
+        self._cluster.wait_complete()
 
     def create_topics(self, topics: list[NewTopic]) -> None:
         """Create the topics, and wait until the cluster has settled."""

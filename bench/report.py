@@ -26,6 +26,7 @@ import idle_partitions
 import peers
 import replicated
 import run
+import scale_out
 import testing
 from fleet import run_fleet
 from nodes import running_cluster
@@ -109,6 +110,11 @@ def partitions_table(is_trial: bool) -> str:
     return render_medians(results, idle_partitions.ROWS, results.brokers)
 
 
+def scaling_table(is_trial: bool) -> str:
+    results = scale_out.measure([3, 4, 3], partitions=30, megabytes=1) if is_trial else scale_out.measure()
+    return render_medians(results, scale_out.ROWS, results.brokers)
+
+
 def clients_table(is_trial: bool) -> str:
     services = 1 if is_trial else 50
     instances = 10
@@ -145,6 +151,7 @@ TABLES = {
     "failover": failover_table,
     "clients": clients_table,
     "partitions": partitions_table,
+    "scaling": scaling_table,
     "testing": testing_table,
 }
 
