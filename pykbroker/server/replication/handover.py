@@ -37,7 +37,8 @@ EXCHANGE_TIMEOUT_S = 0.5  # Writes wait for the high watermarks, and a peer may 
 POLL_INTERVAL_S = 0.005
 SHUTDOWN_TIMEOUT_S = 10.0
 # Docker kills a stopping container after 10 s, and the last request and the flush of the logs follow the batches.
-MAX_BATCHING_S = 5.0
+# 5,000 partitions need almost 6 s.
+MAX_BATCHING_S = 7.0
 BATCH_TIMEOUT_S = 3.0
 MAX_RETRIES = 3
 RETRY_S = 0.5

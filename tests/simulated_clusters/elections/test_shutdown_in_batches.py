@@ -214,14 +214,17 @@ async def test_hung_broker_ends_the_batches(cluster, requests):
     assert not any(stopping in each.isr for each in states(cluster, controller))
 
 
+@pytest.mark.parametrize(("s_per_partition", "batch_count"), [(0, 6), (1, 8)], ids=["hundreds", "thousands"])
 @on_cluster(SETTINGS, delay_s=0.001)
-async def test_rest_moves_at_once_when_time_runs_short(cluster, requests, monkeypatch):
-    monkeypatch.setattr(batches, "BATCHING_S_PER_PARTITION", 1)  # as with thousands of partitions
+async def test_rest_moves_at_once_when_time_runs_short(
+    cluster, requests, monkeypatch, s_per_partition, batch_count
+):
+    monkeypatch.setattr(batches, "BATCHING_S_PER_PARTITION", s_per_partition)
     await cluster.create_topic("t", 30)
     await trio.sleep(1)
     requests.before = partial(trio.sleep, 0.9)
     await cluster.stop(cluster.others(cluster.controller)[0])
-    assert requests.sizes == [3] * 6 + [None]
+    assert requests.sizes == [3] * batch_count + [None]
 
 
 @on_cluster(SETTINGS, brokers=4, delay_s=0.001)
