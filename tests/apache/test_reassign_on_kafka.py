@@ -43,9 +43,21 @@ def test_apache_kafka_is_balanced_and_drained(version, cordon_notice, tmp_path, 
         assert "copies 24 replicas" in result.err
         assert operator.replicas().keys() == {0, 1, 2}
 
+        # The throttle keeps these moves from finishing. They are reverted, and then their destination dies.
+        operator.create({"large": [[0], [0], [1], [1]]})
+        for index in range(4):
+            records = (b"x" * 900_000 + b"\n") * 5
+            line = f"produce large --partition {index} --bootstrap-server {bootstrap}"
+            assert run_plain(*line.split(), stdin=records).code == 0
+        operator.interrupt("reassign move large --brokers 2 --execute --throttle 1")
+        operator.run("reassign move large --brokers 0 --execute --wait")
+        operator.interrupt("reassign move large --brokers 2 --execute --throttle 1")
         cluster.nodes[2].kill9()
         eventually(lambda: all(2 not in state.in_sync for state in operator.partitions().values()))
         assert "broker 2 has replicas, but is down" in operator.run("reassign balance", code=1).err
         operator.run("reassign drain 2 3 --execute")
-        assert all(set(state.in_sync) == {0, 1} == state.brokers for state in operator.partitions().values())
+        for (topic, _), state in operator.partitions().items():
+            assert set(state.in_sync) == state.brokers <= {0, 1}
+            assert len(state.brokers) == (1 if topic == "large" else 2)
+        assert operator.throttles() == foreign_throttle
         assert operator.run("consume t0 --stop-at-end").out == "a book\n"

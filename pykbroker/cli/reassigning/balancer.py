@@ -358,7 +358,8 @@ class Balancer:
                 yield Seat(partition, other, level), 0
             return
         demand = self._demands[partition]
-        for broker in demand.candidates if may_copy else demand.holders:
+        receivers = demand.candidates if may_copy else demand.holders
+        for broker in receivers:
             if self._rack_of(broker) == rack and self._may_receive(partition, broker):
                 yield Share(partition[0], broker, level), self._is_copy(partition, broker)
         if self._empty_racks(partition) or self._replicas_in(partition, rack) > 1:

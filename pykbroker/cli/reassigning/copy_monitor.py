@@ -17,6 +17,7 @@ from pykbroker.client.log_dir_requests import replica_sizes
 from pykbroker.text.words import format_bytes
 
 RATE_WINDOW_MS = 30_000
+MIN_SAMPLE_MS = 5000
 STALL_MS = 20_000
 """How long there may be no progress without a known cause. A throttled replica can pause for about half of this."""
 FULL_DISK_BYTES = 16_000_000
@@ -68,12 +69,12 @@ class CopyMonitor:
         elapsed_s = max(last.at_ms - first.at_ms, 1) / 1000
         bytes_per_s = max(first.size - last.size, 0) / elapsed_s
         partitions_per_s = (first.partitions - last.partitions) / elapsed_s
-        if last.size and bytes_per_s:
-            time_left = f"{format_duration(last.size / bytes_per_s)} left"
-        elif partitions_per_s:
-            time_left = f"{format_duration(last.partitions / partitions_per_s)} left"
-        else:
-            time_left = "time left unknown"
+        time_left = "time left unknown"
+        if last.at_ms - self._total.at_ms >= MIN_SAMPLE_MS:
+            if last.size and bytes_per_s:
+                time_left = f"{format_duration(last.size / bytes_per_s)} left"
+            elif partitions_per_s:
+                time_left = f"{format_duration(last.partitions / partitions_per_s)} left"
 
         moved = self._total.partitions - last.partitions
         copied = max(self._total.size - last.size, 0)

@@ -6,11 +6,12 @@ starts another whenever one is complete. At the end it elects the preferred lead
 
 Each step reads the state of the partitions, and derives its requests from that. So a step that fails can simply be
 repeated, even if its request took effect. For the same reason the mover stores nothing: a later run plans from the
-targets of the ongoing reassignments, and adopts them.
+targets of the ongoing reassignments, and adopts them. If its plan moves such a partition further, the earlier
+reassignment keeps its slot and its throttle, and finishes first, unless it copies to a broker that the plan does not want.
 
 A partition of the plan is in one of these states:
 
-    waiting     it has the replicas that it had in the snapshot
+    waiting     it has the replicas that it had in the snapshot, or those from before its earlier reassignment
     in flight   it is being reassigned to its target
     complete    it has its target replicas
 
@@ -20,7 +21,7 @@ It can also look different, because brokers learn of a change a moment after the
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from itertools import islice
 
 from pykbroker.cli.kafka_scripts.reassignment_throttles import Move
@@ -73,7 +74,8 @@ class Mover:
         self._throttle = Throttle(cluster, rate, plan, self._line.notice)
 
         states = {partition: snapshot.partitions[partition] for partition in unfinished_moves(snapshot, plan)}
-        self._waiting = {each: state for each, state in states.items() if state.replicas != plan[each]}
+        moving_first = sorted(states, key=lambda each: not states[each].is_moving)
+        self._waiting = {each: states[each] for each in moving_first if states[each].replicas != plan[each]}
         self._in_flight = {each: state for each, state in states.items() if state.replicas == plan[each]}
         self._surprised_ms: dict[TopicPartition, int] = {}
         self._monitor = CopyMonitor(plan, states, disks, self._clock.monotonic_ms())
@@ -138,33 +140,48 @@ class Mover:
         if not self._waiting and not self._in_flight:
             return True
 
-        ready = []
-        obstacles = {}
-        for partition in watched:
-            if partition not in self._waiting:
-                continue
-            obstacles[partition] = self._obstacle(partition, states.get(partition))
-            if obstacles[partition] is None:
-                ready.append(partition)
-            else:
-                # It goes to the end of the queue, so that it does not block the others.
-                self._waiting[partition] = self._waiting.pop(partition)
-        self._delays.update(obstacles, self._clock.monotonic_ms())
+        earlier = {
+            partition: state
+            for partition, state in states.items()
+            if partition in watched
+            and partition in self._waiting
+            and self._must_finish_first(partition, state)
+        }
+        candidates = [each for each in watched if each in self._waiting and each not in earlier]
+        ready = self._without_blocked(candidates, states)
+        moving = {**self._in_flight, **earlier}
         if self._clock.monotonic_ms() - self._monitor.measured_ms >= MEASURE_INTERVAL_MS:
-            self._show_progress()
+            self._show_progress(moving)
 
         may_be_cancelled = any(partition in states for partition in self._surprised_ms)
-        free_slots = 0 if may_be_cancelled else max(MAX_IN_FLIGHT - len(self._in_flight), 0)
-        self._start({partition: states[partition] for partition in ready[:free_slots]})
+        free_slots = 0 if may_be_cancelled else max(MAX_IN_FLIGHT - len(moving), 0)
+        self._start({partition: states[partition] for partition in ready[:free_slots]}, moving)
         return False
+
+    def _must_finish_first(self, partition: TopicPartition, state: PartitionState) -> bool:
+        """Return whether the partition has an earlier reassignment that can finish, and whose copies the plan keeps."""
+        copies = set(state.destinations(state.replicas))
+        can_finish = set(state.replicas).issubset(self._cluster.nodes())
+        return bool(copies) and can_finish and copies.issubset(self._plan[partition])
+
+    def _without_blocked(self, candidates: Sequence[TopicPartition], states: States) -> list[TopicPartition]:
+        """Return the partitions that can start. The others go to the end of the queue, so that they block no one."""
+        obstacles = {partition: self._obstacle(partition, states.get(partition)) for partition in candidates}
+        self._delays.update(obstacles, self._clock.monotonic_ms())
+        for partition in candidates:
+            if obstacles[partition] is not None:
+                self._waiting[partition] = self._waiting.pop(partition)
+        return [partition for partition in candidates if obstacles[partition] is None]
 
     def _follow(self, partition: TopicPartition, state: PartitionState | None) -> None:
         """Record the state in which a partition is now."""
         replicas = None if state is None else state.replicas
-        is_still_waiting = partition in self._waiting and replicas == self._waiting[partition].replicas
-        if is_still_waiting:
+        before = self._waiting.get(partition)
+        is_still_waiting = before is not None and replicas in (before.replicas, before.holders)
+        is_at_target = replicas == self._plan[partition]
+        if is_still_waiting and not is_at_target:
             self._surprised_ms.pop(partition, None)
-        elif state is None or replicas != self._plan[partition]:
+        elif state is None or not is_at_target:
             self._surprised_ms.setdefault(partition, self._clock.monotonic_ms())
         elif state.is_moving:
             self._mark_in_flight(partition, state)
@@ -193,19 +210,30 @@ class Mover:
         for partition in overdue:
             self._finish(partition)
 
-    def _start(self, starting: States) -> None:
+    def _start(self, starting: States, moving: States) -> None:
         copies = {}
-        for partition, state in {**self._in_flight, **starting}.items():
+        for partition, state in {**moving, **starting}.items():
             if destinations := state.destinations(self._plan[partition]):
                 copies[partition] = Move(frozenset(state.holders), frozenset(destinations))
         self._throttle.limit(copies)
 
-        if starting:
-            reassignment_requests.alter_reassignments(
-                self._cluster, {each: self._plan[each] for each in starting}
-            )
-        for partition, state in starting.items():
-            self._mark_in_flight(partition, state)
+        targets = {
+            partition: None if self._must_cancel_first(partition, state) else self._plan[partition]
+            for partition, state in starting.items()
+        }
+        if targets:
+            reassignment_requests.alter_reassignments(self._cluster, targets)
+        for partition, target in targets.items():
+            if target is not None:
+                self._mark_in_flight(partition, starting[partition])
+
+    def _must_cancel_first(self, partition: TopicPartition, state: PartitionState) -> bool:
+        """Return whether the plan drops a copy of an earlier reassignment, and adds no other.
+
+        Given such a target, Kafka's KRaft controller would wait forever for the dropped replica to join the ISR.
+        """
+        target = set(self._plan[partition])
+        return target <= state.brokers and not target.issuperset(state.destinations(state.replicas))
 
     def _obstacle(self, partition: TopicPartition, state: PartitionState | None) -> str | None:
         """Return why the metadata does not let the partition be copied now, or None if it does."""
@@ -218,19 +246,15 @@ class Mover:
                 return f"broker {broker} is down; start it, or drain it"
         return None
 
-    def _show_progress(self) -> None:
-        brokers = {
-            broker
-            for each, state in self._in_flight.items()
-            for broker in (*state.holders, *self._plan[each])
-        }
-        disks = read_reachable_disks(self._cluster, brokers, list(self._in_flight))
+    def _show_progress(self, moving: States) -> None:
+        brokers = {broker for each, state in moving.items() for broker in (*state.holders, *self._plan[each])}
+        disks = read_reachable_disks(self._cluster, brokers, list(moving))
         now_ms = self._clock.monotonic_ms()
-        self._monitor.record(self._in_flight, disks, now_ms)
+        self._monitor.record(moving, disks, now_ms)
         self._line.update(self._monitor.describe())
         causes = {
             partition: self._obstacle(partition, state) or self._monitor.problem(partition, state)
-            for partition, state in self._in_flight.items()
+            for partition, state in moving.items()
             if partition not in self._surprised_ms
         }
         self._delays.update(causes, now_ms)

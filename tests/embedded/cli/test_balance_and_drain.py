@@ -287,6 +287,47 @@ def test_throttle_limits_a_move_until_it_is_removed(operator, cluster, line):
     assert operator.throttles() == {}
 
 
+def test_earlier_move_keeps_its_slot_and_throttle_if_the_plan_moves_it_further(
+    operator, cluster, monkeypatch
+):
+    operator.create({"a": [[0]], "orders": [[0]]})
+    for _ in range(4):
+        cluster.produce("orders", b"x" * 900_000)
+    operator.interrupt("reassign move orders --brokers 2 --execute --throttle 1")
+    monkeypatch.setattr(mover, "MAX_IN_FLIGHT", 1)
+    started = []
+
+    def check_that_nothing_moves(moves):
+        started.append(list(moves))
+        with operator.connect() as client:
+            assert not list_reassignments(client)
+
+    limit = mover.Throttle.limit
+    limited = []
+
+    def record_limit(self, moves):
+        limited.append(list(moves))
+        limit(self, moves)
+
+    monkeypatch.setattr(mover.Throttle, "limit", record_limit)
+    operator.on_start(before=check_that_nothing_moves)
+    operator.run("reassign move a orders --brokers 1,2 --replicas 2 --execute --throttle 100000000")
+    assert limited[0] == [("orders", 0)]
+    assert started == [[("orders", 0)], [("a", 0)]]
+
+
+@pytest.mark.parametrize(
+    "line", ["drain 2", "move orders --brokers 0 --wait", "move orders --brokers 1 --wait"]
+)
+def test_move_to_an_unwanted_broker_is_redirected_or_reverted_at_once(operator, cluster, line):
+    operator.create({"orders": [[0]]})
+    cluster.produce("orders", "a book")
+    cluster.brokers[2].faults.disk_full()
+    operator.run("reassign move orders --brokers 2 --execute")
+    operator.run(f"reassign {line} --execute")
+    assert list(operator.replicas()) in ([0], [1])
+
+
 def test_user_without_permissions_for_settings_can_move_without_a_throttle(operator, cluster):
     operator.create({"orders": [[0]]})
     cluster.faults.on("DescribeConfigs").fail("TOPIC_AUTHORIZATION_FAILED")
