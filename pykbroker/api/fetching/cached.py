@@ -238,7 +238,7 @@ class CachedFetch(WaitingFetch[ResponseBody]):
         return row
 
     def watch(self, on_resume: Callable[[], None] | None) -> None:
-        self.deadline = trio.current_time() + self.fetch.request.max_wait_ms / 1000
+        self.start_timer()
         assert self.partitions is not None
         # The connection keeps its waiter, because the next fetch usually has the same partitions.
         isolation = self.fetch.isolation
@@ -279,15 +279,18 @@ class CachedFetch(WaitingFetch[ResponseBody]):
         return response
 
     async def _pass_to_handler(self) -> FetchResponse:
+        """Continue as an ordinary fetch, which may wait for the rest of the time."""
         is_wait_over = self.is_expired or self.waiter.has_closed_partition()
         wait_s = 0 if is_wait_over else self.deadline - trio.current_time()
         self.waiter.close()
+
         request = self.cache.bound.decode(self.body, 0, len(self.body))
-        request.max_wait_ms = round(wait_s * 1000)
         requested = requested_partitions(request, self.ctx.version >= FIRST_WITH_TOPIC_IDS)
         names = {topic_id: name for name, _, topic_id, _ in self.topics}
         for each in requested.values():  # The error for a deleted topic depends on whether its name is known.
             each.topic = each.topic or names[each.topic_id]
+
         fetch = Fetch(self.ctx, request)
+        fetch.max_wait_ms = round(wait_s * 1000)
         fetch.open_session(requested)
         return await read_rest_and_respond(FetchPass(fetch, skips_cold=True))

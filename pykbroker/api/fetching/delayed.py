@@ -26,7 +26,7 @@ def must_respond(fetch: Fetch, found: Findings, waiting: WaitingFetch[Any] | Non
         # There are min_bytes, counting the batches that did not fit into the response.
         found.available_bytes >= fetch.min_bytes
         # The request does not want to wait.
-        or fetch.request.max_wait_ms <= 0
+        or fetch.max_wait_ms <= 0
         # No partition exists that could get more records.
         or not found.has_partitions
         # A partition has failed. For a consumer, an unknown partition and `FlushPending` do not count.
@@ -77,6 +77,9 @@ class WaitingFetch(DelayedOperation[T]):
 
     fetch: Fetch
 
+    def start_timer(self) -> None:
+        self.deadline = trio.current_time() + self.fetch.max_wait_ms / 1000
+
     def watch_connection(self) -> None:
         """Wake up when the connection ends or expires the request. Call this last, because `rearm` would undo a wakeup."""
         # Wake up through the queue, because thousands of clients may disconnect at once.
@@ -94,8 +97,8 @@ class DelayedFetch(WaitingFetch[FetchResponse]):
     def watch(self, on_resume: Callable[[], None] | None) -> None:
         fetch_pass = self._first_pass
         del self._first_pass
-        self._last_deadline = trio.current_time() + self.fetch.request.max_wait_ms / 1000
-        self.deadline = self._last_deadline
+        self.start_timer()
+        self._last_deadline = self.deadline
         wakeup_queue = self.fetch.ctx.broker.fetches.wakeup_queue
         self.waiter = FetchWaiter((), 1, wakeup_queue, self.fetch.isolation, on_resume)
         self._wait_again(fetch_pass)
@@ -118,7 +121,7 @@ class DelayedFetch(WaitingFetch[FetchResponse]):
         self.waiter.rearm(fetch.min_bytes - fetch_pass.available_bytes)
         is_quiet = idle is not None and not (fetch_pass.responses or idle.in_doubt)
         normal_wait_ms = fetch.ctx.broker.fetches.follower_wait_ms
-        if fetch.is_follower and not is_quiet and fetch.request.max_wait_ms > normal_wait_ms:
+        if fetch.is_follower and not is_quiet and fetch.max_wait_ms > normal_wait_ms:
             # An idle follower requests a long wait, which applies only while none of its partitions changes.
             self.deadline = min(self._last_deadline, trio.current_time() + normal_wait_ms / 1000)
         if has_changed:

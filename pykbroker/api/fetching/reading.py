@@ -20,6 +20,7 @@ from pykbroker.api.fetching.rows import (
     find_partition,
     preferred_replica_row,
     read_authorizer,
+    read_offsets_only,
     read_partition,
     row_of,
 )
@@ -146,8 +147,7 @@ class FetchPass(Findings):
         """Add the records up to the log end offset, or only the offsets if the follower is throttled."""
         fetch = self.fetch
         if partition.is_leader_throttled and is_follower_throttled(fetch, partition):
-            # A response that seems to have records gets no oversized first batch.
-            result = read_partition(fetch, partition, requested, limit=0, byte_count=1)
+            result = read_offsets_only(fetch, partition, requested)
         elif self.skips_cold and self._skip_if_cold(requested, partition, limit):
             return
         else:

@@ -37,6 +37,7 @@ class Fetch:
         is_follower: The sender has proved that claim.
         isolation: How far the sender may read. A follower reads up to the log end offset.
         min_bytes, max_bytes: Those of the request, limited by `fetch.max.bytes` and the client's quota.
+        max_wait_ms: How long the fetch may wait for `min_bytes`.
         nearer_brokers: Those to which a consumer may be redirected (KIP-392).
         plan: The session and the partitions to read. `open_session` sets it.
     """
@@ -46,6 +47,7 @@ class Fetch:
         "is_follower",
         "isolation",
         "max_bytes",
+        "max_wait_ms",
         "min_bytes",
         "nearer_brokers",
         "plan",
@@ -72,6 +74,7 @@ class Fetch:
         self.isolation = READ_ALL if self.is_follower else request.isolation_level
         self.max_bytes = min(request.max_bytes, ctx.broker.fetches.max_bytes)
         self.min_bytes = min(request.min_bytes, self.max_bytes)
+        self.max_wait_ms = request.max_wait_ms
         self.nearer_brokers: tuple[int, ...] = ()
         if request.rack_id and not self.is_follower and ctx.broker.replicas.options.allows_follower_reads:
             self.nearer_brokers = nearer_brokers(ctx, request.rack_id)

@@ -62,48 +62,15 @@ def read_partition(
 ) -> PartitionRead:
     """Read up to `limit` bytes of one partition, for a response that has `byte_count` bytes so far."""
     ctx = fetch.ctx
-    min_one = not byte_count
-    epoch = requested.current_leader_epoch  # Every negative epoch means "none" (FetchRequest.optionalEpoch).
-    has_other_epoch = epoch >= 0 and epoch != partition.leader_epoch
-    if not partition.is_leader or has_other_epoch:
-        if fetch.is_follower:
-            allow_follower = partition.role is Role.SUSPENDED
-        else:
-            allow_follower = ctx.version >= FIRST_WITH_FOLLOWER_READS
-        partition.check_leader(epoch if epoch >= 0 else NO_EPOCH, allow_follower)
-    if requested.fetch_offset > partition.log.log_end_offset:
-        # This replica may simply lag behind the real leader. OFFSET_OUT_OF_RANGE would make a consumer reset its offset,
-        # and then repeat or skip records.
-        if not partition.is_leader:
-            raise ApiError(ErrorCode.OFFSET_NOT_AVAILABLE)
-        if not fetch.is_follower and (partition.is_leadership_in_doubt() or partition.is_isolated()):
-            raise ApiError(ErrorCode.NOT_LEADER_OR_FOLLOWER, f"{partition} may have a newer leader.")
-    elif (
-        partition.high_watermark < partition.epoch_start_offset
-        and requested.fetch_offset >= partition.high_watermark
-        and partition.followers is None
-        and not fetch.is_follower
-    ):
-        # An empty response would tell the consumer that it has reached the end.
-        raise FlushPending(ErrorCode.NOT_LEADER_OR_FOLLOWER, f"{partition} is being flushed after a crash.")
-    if ctx.version < FIRST_WITH_ZSTD:
-        if (
-            partition.settings.compression_type == "zstd"
-            and ctx.broker.config.behavior.rejects_old_fetch_of_zstd_topic
-        ):
-            raise ApiError(ErrorCode.UNSUPPORTED_COMPRESSION_TYPE)
-        if ctx.version < FIRST_WITH_BATCHES:
-            if not partition.settings.message_downconversion_enable:
-                raise ApiError(
-                    ErrorCode.UNSUPPORTED_VERSION,
-                    f"Fetch v{ctx.version} needs down-conversion, but {partition.topic} has"
-                    " message.downconversion.enable=false.",
-                )
-            # message_sets.py adds the records.
-            limit = 0
-            min_one = False
-    fetched_epoch = requested.last_fetched_epoch if requested.last_fetched_epoch >= 0 else NO_EPOCH
+    if ctx.version < FIRST_WITH_BATCHES:
+        # message_sets.py adds the records.
+        return read_offsets_only(fetch, partition, requested)
+    check_readable(fetch, partition, requested)
+
     limit, inline_bytes = read_limits(ctx.connection, partition, limit, byte_count)
+    # The first batch of a response is returned even if it is too large (KIP-74).
+    min_one = not byte_count
+    fetched_epoch = requested.last_fetched_epoch if requested.last_fetched_epoch >= 0 else NO_EPOCH
     # A repair copies the log with this replica ID, and an empty batch has a producer's last sequence number.
     keeps_empty = fetch.replica_id == DEBUGGING_REPLICA_ID
     result = partition.read(
@@ -112,6 +79,77 @@ def read_partition(
     if isinstance(result.records, FileSlice):
         ctx.connection.allow_file_parts()
     return result
+
+
+def read_offsets_only(
+    fetch: Fetch, partition: Partition, requested: SessionPartition | FetchPartition
+) -> PartitionRead:
+    """Return what `read_partition` would, without any records."""
+    check_readable(fetch, partition, requested)
+    return partition.read(
+        requested.fetch_offset,
+        max_bytes=0,
+        isolation=fetch.isolation,
+        min_one=False,
+        last_fetched_epoch=max(requested.last_fetched_epoch, NO_EPOCH),
+    )
+
+
+def check_readable(fetch: Fetch, partition: Partition, requested: SessionPartition | FetchPartition) -> None:
+    """Raise ApiError unless this replica may serve the fetch. The usual fetch passes without a further call."""
+    epoch = requested.current_leader_epoch
+    if not partition.is_leader or (epoch >= 0 and epoch != partition.leader_epoch):
+        check_role(fetch, partition, epoch)
+    if requested.fetch_offset > partition.log.log_end_offset:
+        check_end_is_known(fetch, partition)
+    elif partition.high_watermark < partition.epoch_start_offset:
+        check_flushed(fetch, partition, requested.fetch_offset)
+    if fetch.ctx.version < FIRST_WITH_ZSTD:
+        check_old_version(fetch.ctx, partition)
+
+
+def check_role(fetch: Fetch, partition: Partition, epoch: int) -> None:
+    """Check the leader epoch of the request, and whether its sender may read from a replica that is not the leader."""
+    if fetch.is_follower:
+        allow_follower = partition.role is Role.SUSPENDED
+    else:
+        allow_follower = fetch.ctx.version >= FIRST_WITH_FOLLOWER_READS
+    # Every negative epoch means "none" (FetchRequest.optionalEpoch).
+    partition.check_leader(max(epoch, NO_EPOCH), allow_follower)
+
+
+def check_end_is_known(fetch: Fetch, partition: Partition) -> None:
+    """Reject an offset after the log end with a retriable error, if this replica may simply lag behind the real leader.
+
+    OFFSET_OUT_OF_RANGE would make a consumer reset its offset, and then repeat or skip records.
+    """
+    if not partition.is_leader:
+        raise ApiError(ErrorCode.OFFSET_NOT_AVAILABLE)
+    if not fetch.is_follower and (partition.is_leadership_in_doubt() or partition.is_isolated()):
+        raise ApiError(ErrorCode.NOT_LEADER_OR_FOLLOWER, f"{partition} may have a newer leader.")
+
+
+def check_flushed(fetch: Fetch, partition: Partition, offset: int) -> None:
+    """Reject a consumer's read at the high watermark while an only replica flushes the records that it has recovered.
+
+    An empty response would tell the consumer that it has reached the end.
+    """
+    is_only_replica = partition.followers is None
+    if is_only_replica and offset >= partition.high_watermark and not fetch.is_follower:
+        raise FlushPending(ErrorCode.NOT_LEADER_OR_FOLLOWER, f"{partition} is being flushed after a crash.")
+
+
+def check_old_version(ctx: Context, partition: Partition) -> None:
+    """Check that the topic's settings allow a Fetch version without zstd, or one without record batches."""
+    settings = partition.settings
+    if settings.compression_type == "zstd" and ctx.broker.config.behavior.rejects_old_fetch_of_zstd_topic:
+        raise ApiError(ErrorCode.UNSUPPORTED_COMPRESSION_TYPE)
+    if ctx.version < FIRST_WITH_BATCHES and not settings.message_downconversion_enable:
+        raise ApiError(
+            ErrorCode.UNSUPPORTED_VERSION,
+            f"Fetch v{ctx.version} needs down-conversion, but {partition.topic} has"
+            " message.downconversion.enable=false.",
+        )
 
 
 def preferred_replica_row(

@@ -31,6 +31,7 @@ from pykbroker.api.stranded_clients import disconnect_if_stranded
 from pykbroker.core.cluster.image import ClusterImage, TopicImage
 from pykbroker.core.cluster.topics import invalid_topic_name, is_internal
 from pykbroker.errors import ApiError
+from pykbroker.server.cluster.metadata_cache import TopicResponse
 from wire.errors import ErrorCode
 from wire.messages.metadata import (
     MetadataRequest,
@@ -189,15 +190,17 @@ def _build_response(
 ) -> MetadataResponse:
     brokers, reachable = _broker_rows(ctx, image)
     variant = (reachable, ctx.version == 0, ctx.version >= 6)
-    parts = ctx.broker.metadata.topic_responses
+    cache = ctx.broker.metadata.topic_responses
     built = []
     for topic in topics:
         key = (topic.name, variant)
-        part = parts.get(key)
-        if part is None or part[0] is not topic or part[1] is not image.brokers:
-            part = parts[key] = (topic, image.brokers, _topic_row(image, topic, *variant))
-        built.append(part[2])
+        cached = cache.get(key)
+        if cached is None or cached.topic is not topic or cached.brokers is not image.brokers:
+            cached = TopicResponse(topic, image.brokers, _topic_row(image, topic, *variant))
+            cache[key] = cached
+        built.append(cached.row)
     built.extend(errors)
+
     response = MetadataResponse(
         brokers=brokers, cluster_id=image.cluster_id, controller_id=ctx.controller_id, topics=built
     )

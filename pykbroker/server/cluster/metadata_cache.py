@@ -6,12 +6,12 @@ needs a consistent state.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Hashable
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Hashable, Mapping
+from typing import TYPE_CHECKING, NamedTuple
 
 import trio
 
-from pykbroker.core.cluster.image import ClusterImage, TopicImage
+from pykbroker.core.cluster.image import BrokerImage, ClusterImage, TopicImage
 from pykbroker.server.cluster.response_cache import ResponseCache
 
 if TYPE_CHECKING:
@@ -20,21 +20,28 @@ if TYPE_CHECKING:
 Subscriber = Callable[[ClusterImage, ClusterImage], None]
 
 
+class TopicResponse(NamedTuple):
+    """A topic's row of a Metadata response, with the parts of the image that it was built from.
+
+    The row is valid only while `topic` and `brokers` are those of the image, because a worker thread may add it late.
+    """
+
+    topic: TopicImage
+    brokers: Mapping[int, BrokerImage]
+    row: MetadataResponseTopic
+
+
 class MetadataCache:
     """The holder of the current image.
 
     Attributes:
-        topic_responses: Metadata response entries as (topic, brokers, entry), under a key that starts with the topic
-            name. An entry is valid only while its topic and brokers are the image's, because a worker thread may add it
-            late.
+        topic_responses: The rows of Metadata responses, under a key that starts with the topic name.
         responses: The encoded responses for the current image.
     """
 
     def __init__(self, image: ClusterImage | None = None) -> None:
         self.image = image or ClusterImage()
-        self.topic_responses: dict[
-            tuple[Hashable, ...], tuple[TopicImage, object, MetadataResponseTopic]
-        ] = {}
+        self.topic_responses: dict[tuple[Hashable, ...], TopicResponse] = {}
         self.responses = ResponseCache()
         self._subscribers: list[Subscriber] = []
         self._waiters = trio.lowlevel.ParkingLot()

@@ -18,7 +18,7 @@ from functools import cached_property
 from types import SimpleNamespace
 from typing import Any, Generic, TypeVar
 
-from pykbroker.api.bound_apis import BoundApi, call_handler, frame_response
+from pykbroker.api.bound_apis import BoundApi, Cache, Encoded, call_handler, frame_response
 from pykbroker.api.context import Context
 from pykbroker.api.dispatch import error_response
 from pykbroker.api.served_versions import APIS, Api
@@ -132,7 +132,15 @@ def minimal_broker(**attributes: Any) -> Any:
 
 
 class HandlerClient(Generic[Broker]):
-    """A client that sends its requests directly to the handlers of `broker`."""
+    """A client that sends its requests directly to the handlers of `broker`.
+
+    Attributes:
+        cache_type: If a test sets it, `send` offers each request to this cache first, as the dispatcher does.
+        cached_count: The number of requests that the cache has taken.
+    """
+
+    cache_type: type[Cache] | None = None
+    cached_count = 0
 
     def __init__(
         self, broker: Broker, connection: FakeConnection | None = None, client_id: str | None = "client"
@@ -162,8 +170,10 @@ class HandlerClient(Generic[Broker]):
         Raises:
             ApiError: The handler rejected the whole request.
         """
-        bound, context, request = self._receive(version, request)
-        response = bound.handle(context, request)
+        bound, context, parsed = self._receive(version, request)
+        response = self._offer_to_cache(bound, context, request)
+        if response is None:
+            response = bound.handle(context, parsed)
         if isinstance(response, Awaitable):
             return self._respond_later(bound, response)
         return self._respond(bound, response)
@@ -181,11 +191,20 @@ class HandlerClient(Generic[Broker]):
         assert end == len(frame)
         return bound, self.context(version), parsed
 
+    def _offer_to_cache(self, bound: BoundApi, context: Context, request: Any) -> Any:
+        if self.cache_type is None:
+            return None
+        cache = self.cache_type(bound)
+        body = b"".join(map(bytes, bound.api.messages()[0].build(bound.version, request)))
+        response = cache.respond(context, body) if len(body) < cache.max_request_bytes else None
+        self.cached_count += response is not None
+        return response
+
     def _respond(self, bound: BoundApi, response: Any) -> Any:
         if response is None:
             return None
-        frame = frame_response(bound, CORRELATION_ID, bound.build(response))
-        return decode_response(bound.api, bound.version, frame)
+        body = response.body if isinstance(response, Encoded) else bound.build(response)
+        return decode_response(bound.api, bound.version, frame_response(bound, CORRELATION_ID, body))
 
     async def _respond_later(self, bound: BoundApi, pending: Awaitable[Any]) -> Any:
         return self._respond(bound, await pending)

@@ -1,24 +1,27 @@
-"""Delayed fetches: which events complete them, and which do not."""
+"""Delayed fetches: which events complete them, and which do not. Each test runs with the handler and with the cache."""
 
 from __future__ import annotations
 
 from functools import partial
+from itertools import groupby
 from typing import Any
 
 import pytest
 import trio
 import trio.testing
 
+from pykbroker.api.fetching import cached, delayed
+from pykbroker.api.fetching.cached import CachedFetches
+from pykbroker.api.fetching.delayed import must_respond
 from pykbroker.api.fetching.reading import PARTITIONS_PER_STEP
 from pykbroker.api.long_requests import maybe_await
 from pykbroker.log.batches.validate import AppendOrigin
-from pykbroker.server.partitions.partition import Partition
 from pykbroker.server.partitions.waiters import MAX_RUNNING_FETCHES
 from tests.support.clocks import BusyClock
+from tests.support.handlers import fetch_requests
 from tests.support.handlers.fetch_requests import (
     BATCH_SIZE,
     append_values,
-    fetch,
     fetch_topic,
     only_partition,
     partitions_of,
@@ -28,9 +31,25 @@ from tests.support.handlers.fetch_requests import (
 from tests.support.handlers.loop_monitor import monitor_loop
 from tests.support.handlers.storage_broker import StorageBroker, batch, topic, values
 from wire.errors import ErrorCode
+from wire.messages.fetch import FetchTopic
 from wire.records.batch import TRANSACTIONAL_BIT, Codec, iterate_batches
 from wire.records.markers import EndMarker, build_marker
 from wire.records.record import Record, build_batch
+
+
+@pytest.fixture(params=[None, CachedFetches], ids=["handler", "cache"])
+def broker(broker: StorageBroker, request: pytest.FixtureRequest) -> StorageBroker:
+    broker.client.cache_type = request.param
+    return broker
+
+
+def fetch(broker: StorageBroker, *entries: Any, **fields: Any) -> Any:
+    """Send a Fetch that lists each topic once, as clients do. The cache would pass any other to the handler."""
+    topics = []
+    for (name, topic_id), group in groupby(entries, key=lambda entry: (entry.topic, entry.topic_id)):
+        partitions = [partition for entry in group for partition in entry.partitions]
+        topics.append(FetchTopic(topic=name, topic_id=topic_id, partitions=partitions))
+    return fetch_requests.fetch(broker, *topics, **fields)
 
 
 def test_fetch_with_enough_bytes_returns_at_once(broker: StorageBroker) -> None:
@@ -51,6 +70,7 @@ async def test_fetch_without_data_returns_empty_after_max_wait(
     broker.set_topics(topic("t"))
     response, seconds = await timed(fetch(broker, fetch_topic("t"), min_bytes=1, max_wait_ms=500))
     assert (record_sizes(response), seconds) == ([0], pytest.approx(0.5))
+    assert broker.client.cached_count == (broker.client.cache_type is not None)
     assert not any(broker.partition().waiters.fetches)
 
 
@@ -60,22 +80,24 @@ async def test_fetches_that_expire_together_read_in_small_batches(
     """Other tasks run between the batches."""
     broker.set_topics(topic("t"))
     reads = 0
-    read = Partition.read
 
-    def counted(*requested: Any) -> Any:
+    def counted(*arguments: Any) -> bool:
         nonlocal reads
         reads += 1
-        return read(*requested)
+        return must_respond(*arguments)
 
-    monkeypatch.setattr(Partition, "read", counted)
+    # Every read ends with this decision, whether or not its rows came from the cache.
+    monkeypatch.setattr(delayed, "must_respond", counted)
+    monkeypatch.setattr(cached, "must_respond", counted)
     waiting = [fetch(broker, fetch_topic("t"), min_bytes=1, max_wait_ms=500) for _ in range(200)]
     async with trio.open_nursery() as nursery:
         for each in waiting:
             nursery.start_soon(timed, each)
         await trio.sleep(0.4)
+        reads = 0
         with monitor_loop(lambda: reads) as monitor:
             await trio.sleep(0.2)
-    assert reads == 2 * 200
+    assert reads == 200
     assert monitor.max_per_iteration <= MAX_RUNNING_FETCHES
 
 

@@ -176,13 +176,13 @@ BUGS = (
         edits=(
             Edit(
                 "pykbroker/api/handlers/metadata.py",
-                "        built.append(part[2])\n",
-                "        if any(each is part[2] for each in built):\n"
-                "            built.remove(part[2])\n"
+                "        built.append(cached.row)\n",
+                "        if any(each is cached.row for each in built):\n"
+                "            built.remove(cached.row)\n"
                 "            built.append(_topic_row(image, topic, *variant))\n"
                 "            built[-1].partitions = [*built[-1].partitions] * 2\n"
                 "            continue\n"
-                "        built.append(part[2])\n",
+                "        built.append(cached.row)\n",
             ),
         ),
     ),
