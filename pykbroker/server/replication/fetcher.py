@@ -1,27 +1,46 @@
-"""Replication from one leader broker.
+"""Replication from one leader broker. Kafka counterparts: ReplicaFetcherThread, AbstractFetcherThread.
 
-A fetcher requests the records after the ends of its logs, for all partitions in one request, and appends them
-unchanged. Each request also tells the leader how far the logs have got, and the leader holds it until there is new
-data. To keep that delay short, the next request is sent from the callback that handles the response
-(server/peers/request_chain.py). The fetcher's task does only the work that has to wait. A fetch session (KIP-227)
-leaves out the idle partitions. Only a response moves a log's end, so a request examines only the partitions of the last
-response, and those whose state has changed (fetch_states.py). A slow pass covers the others (partitions/slow_pass.py),
-since retention may have moved their log start offsets.
+A fetcher requests the records after the ends of its logs, for all partitions in one request, and appends them unchanged.
+Each request also tells the leader how far the logs have got, which is what commits a record. So a producer with `acks=all`
+waits for this loop, and thousands of idle partitions or one slow disk must not slow it down.
 
-Divergence. A request carries the leader epoch of each log's last record. If the leader's log differs there, the
-response says where the logs diverge, and the follower truncates and fetches again (KIP-595). After OFFSET_OUT_OF_RANGE,
-the follower requests the leader's log start and end offsets and aligns its log with them (truncation.py).
+The loop has a fast path and a task:
 
-Disk work. A truncation or a flush runs in a task of its own, and its partition is left out meanwhile. So a request
-reports only what is on the disk wherever `flush.messages` or a truncation requires that (core/controller/log_choice.py).
+- The fast path is `_on_response`. It appends the records and returns the next request, which the connection sends at once
+  (server/peers/request_chain.py). In a healthy cluster the task never wakes up.
+- The task (`run`) takes over when something has to wait: a large append, *disk work* (a truncation or a flush), a failed
+  connection, or a fetcher without a partition that can be fetched.
 
-Partitions can be added and removed at any time. An idle leader holds a request for seconds, which would delay a topic's
-first record. But cancelling a request costs a new connection and a new session. So a new partition first waits for as
-long as that would take. The controller sends thousands of changes in many small requests, so for a while after a change,
-a fetcher with a large session asks only for short waits. Data for a removed partition or for a former leader epoch is
-dropped.
+Each partition is FETCHING, DELAYED, THROTTLED, BUSY or DRAINED (fetch_states.py), and only the FETCHING ones are in the
+fetch session (KIP-227). core/replication/fetch_timing.py decides how long the leader may hold each request.
 
-Kafka counterparts: ReplicaFetcherThread, AbstractFetcherThread.
+Invariants:
+
+1. At most one request is in flight, and the next is built only after all records of the last response were appended. That
+   bounds the memory, and a request's offsets are never out of date.
+2. Every partition whose position may have changed is in `FetchStates.changed`, and a request examines only those. Only a
+   response moves a log's end, so idle partitions cost nothing. Retention moves log start offsets without notice, so a slow
+   pass (partitions/slow_pass.py) adds a few other partitions to each request.
+3. A response is applied to a partition only in the leader epoch of its request. The log may have been truncated since, so
+   data for a former epoch, or for a removed partition, is dropped.
+4. A partition with disk work is BUSY, and so left out of the requests, while the others continue. A request therefore
+   reports only what is on the disk wherever `flush.messages` or a truncation requires that
+   (core/controller/log_choice.py). For the same reason it reports the durable log start offset.
+5. A request that was cancelled or has failed is followed by a full one, because the leader may or may not have processed
+   it.
+
+Divergence. A request carries the leader epoch of each log's last record. If the leader's log differs there, the response
+says where the logs diverge, and the follower truncates and fetches again (KIP-595). After OFFSET_OUT_OF_RANGE, the
+follower requests the leader's log start and end offsets and aligns its log with them (truncation.py).
+
+Example: a fetcher follows a-0 and b-0. The controller makes its leader the leader of c-0 too, whose local log ends at 90.
+
+1. `add_partition` finds a request in flight that lacks c-0. No response arrives within 20 ms, so the request is cancelled.
+2. The task sends a full request for all three partitions. The response has records for a-0, and says that c-0 diverges at
+   70.
+3. `_on_response` appends to a-0 and makes c-0 BUSY. It returns no request, because the task has disk work to start.
+4. The truncation takes longer than the task waits for it, so the next requests leave c-0 out, and ask for short waits.
+5. When the truncation is durable, c-0 is FETCHING again, and the next request asks for it from offset 70.
 """
 
 from __future__ import annotations
@@ -33,6 +52,7 @@ from typing import Protocol
 import trio
 
 from pykbroker.core.fetch_sessions import NO_SESSION
+from pykbroker.core.replication.fetch_timing import FetchTiming
 from pykbroker.core.replication.throttle import ReplicationThrottle
 from pykbroker.errors import ApiError
 from pykbroker.log.batches.batch_file import LARGE_BATCH_BYTES, BatchFile
@@ -51,7 +71,6 @@ from pykbroker.server.replication.fetch_session import (
 )
 from pykbroker.server.replication.fetch_states import (
     FETCHING,
-    MIN_BACKOFF_MS,
     FetchState,
     FetchStates,
     FollowedPartition,
@@ -62,15 +81,6 @@ from wire.messages.fetch import FetchRequest, FetchResponse, PartitionData, Repl
 
 logger = get_logger(__name__)
 
-NEW_PARTITION_WAIT_S = 0.02  # The least time that a new partition waits for a pending request that lacks it.
-MAX_NEW_PARTITION_WAIT_S = 2.0
-UNSETTLED_WAIT_MS = 20
-MANY_PARTITIONS = 100  # A new session for fewer takes only a few milliseconds.
-SETTLE_MS = 1_000
-SHORT_WAIT_MS = 5
-# The limits of the next request's wait for new disk work.
-MIN_DISK_WORK_WAIT_S = 0.02
-MAX_DISK_WORK_WAIT_S = 0.2
 # Appending this much takes a millisecond. The fetcher's task appends the rest.
 MAX_INLINE_BYTES = 1024 * 1024
 FOREVER = float("inf")
@@ -133,7 +143,10 @@ class ReplicaFetcher:
         self._aligner = LogAligner(leader.fetch_offset_range, on_truncated)
         self._states = FetchStates(leader_id, rules.backoff_ms)
         self._session = FetchSessionHandler()
+        self._timing = FetchTiming(rules.wait_ms, rules.idle_wait_ms)
         self._slow_pass: SlowPass[TopicIdPartition] = SlowPass(clock.monotonic_ms())
+        self._draining: set[FollowedPartition] = set()
+        self._is_rate_exceeded = False
 
         # What the task has to do before the next request, each item with the leader epoch for which it is valid.
         self._long_appends: list[tuple[FollowedPartition, int, PartitionData]] = []
@@ -142,16 +155,6 @@ class ReplicaFetcher:
 
         self._fetch_scope = trio.CancelScope()
         self._has_pending_request = False
-        self._has_short_wait = False  # The last request was built before `_settled_ms`.
-
-        # These determine how long the leader may hold the next request.
-        self._is_idle = False  # The last response was empty.
-        self._is_rate_exceeded = False
-        self._settled_ms = 0
-        self._draining: set[FollowedPartition] = set()
-        self._busy_count = 0
-        self._disk_progress_ms = 0  # When disk work last began or ended.
-        self._sync_wait_ms = 0  # The last wait while a log start offset is being synced.
 
     # Changes of the partitions.
 
@@ -182,6 +185,7 @@ class ReplicaFetcher:
         followed.takes_records = False
         self._draining.add(followed)
         self._states.changed[followed.key] = None
+
         if len(self._draining) == len(self._states.followed):
             self._fetch_scope.cancel()  # No other partition needs this connection.
         elif not followed.is_committed:
@@ -212,14 +216,11 @@ class ReplicaFetcher:
         """Cancel the pending request unless its response arrives soon."""
         if not self._has_pending_request or self._fetch_scope.deadline != FOREVER:
             return
-        wait_s = MAX_NEW_PARTITION_WAIT_S
-        if not self._has_short_wait:
-            wait_s = min(wait_s, NEW_PARTITION_WAIT_S + self._leader.reconnect_s)
+        wait_s = self._timing.cancel_after_s(self._leader.reconnect_s)
         self._fetch_scope.deadline = trio.current_time() + wait_s
 
     def _expect_more_changes(self) -> None:
-        if len(self._states.followed) >= MANY_PARTITIONS:
-            self._settled_ms = self._clock.monotonic_ms() + SETTLE_MS
+        self._timing.record_change(self._clock.monotonic_ms(), len(self._states.followed))
 
     # The task.
 
@@ -268,15 +269,23 @@ class ReplicaFetcher:
         self._update_states(now_ms)
         if self._new_work:
             return None
+
         keys = self._states.changed
         self._states.changed = {}
         positions = self._fetch_positions(keys)
-        self._has_short_wait = now_ms < self._settled_ms and self._session.id != NO_SESSION
-        request = self._session.build_request(positions, self._rules, self._wait_ms(now_ms), self._replica())
+        wait_ms = self._timing.next_wait_ms(
+            now_ms,
+            has_session=self._session.id != NO_SESSION,
+            is_draining=bool(self._draining),
+            is_rate_exceeded=self._is_rate_exceeded,
+            retry_in_ms=self._time_to_next_retry_ms(now_ms) if self._states.backoffs else None,
+        )
+        request = self._session.build_request(positions, self._rules, wait_ms, self._replica())
         self._has_pending_request = request is not None
         return request
 
     def _update_states(self, now_ms: int) -> None:
+        """Bring the partitions that are due back into the session, and take out those that cannot be fetched now."""
         states = self._states
         was_rate_exceeded = self._is_rate_exceeded
         self._is_rate_exceeded = self._throttle.wait_ms(now_ms) > 0
@@ -284,11 +293,14 @@ class ReplicaFetcher:
             states.resume_delayed(now_ms)
         if states.throttled:
             states.resume_throttled(self._is_rate_exceeded)
+
         self._take_slice_of_slow_pass(now_ms)
         # The throttle also applies to the partitions that did not fit into the last response.
         begins_throttling = self._is_rate_exceeded and not was_rate_exceeded
-        if self._session.epoch == 0 or begins_throttling:
+        is_full_request = self._session.epoch == 0
+        if is_full_request or begins_throttling:
             states.changed |= dict.fromkeys(states.followed)
+
         for key in states.changed:
             followed = states.followed.get(key)
             if followed is None or followed.state is not FETCHING:
@@ -317,7 +329,7 @@ class ReplicaFetcher:
     ) -> dict[TopicIdPartition, FetchPosition | None]:
         """Return the position of each partition, or None if it cannot be fetched now."""
         positions: dict[TopicIdPartition, FetchPosition | None] = dict.fromkeys(keys)
-        is_syncing = False
+        are_starts_durable = True
         for key in positions:
             followed = self._states.followed.get(key)
             if followed is None or followed.state is not FETCHING:
@@ -326,34 +338,12 @@ class ReplicaFetcher:
             log = partition.log
             if log.flush_state.durable_log_start < log.log_start_offset:
                 self._sync_log_start(partition)
-                self._states.changed[key] = None
-                is_syncing = True
+                self._states.changed[key] = None  # The next request examines it again.
+                are_starts_durable = False
             log_start = log.flush_state.durable_log_start
             positions[key] = partition.leader_epoch, log.log_end_offset, log.epochs.latest, log_start
-        if is_syncing:
-            self._sync_wait_ms = min(max(2 * self._sync_wait_ms, MIN_BACKOFF_MS), self._rules.wait_ms)
-        else:
-            self._sync_wait_ms = 0
+        self._timing.record_log_starts(are_starts_durable)
         return positions
-
-    def _wait_ms(self, now_ms: int) -> int:
-        """Return how long the leader may hold the next request: until this follower may have something new to send."""
-        if self._draining:
-            return SHORT_WAIT_MS
-        if self._states.backoffs:
-            wait_ms = self._time_to_next_retry_ms(now_ms)
-        elif self._is_idle and not self._is_rate_exceeded:
-            wait_ms = self._rules.idle_wait_ms
-        else:
-            wait_ms = self._rules.wait_ms
-        if self._busy_count:
-            # The waits grow while a disk hangs.
-            wait_ms = min(wait_ms, max(SHORT_WAIT_MS, (now_ms - self._disk_progress_ms) // 8))
-        if self._sync_wait_ms:
-            wait_ms = min(wait_ms, self._sync_wait_ms)
-        if self._has_short_wait:
-            wait_ms = min(wait_ms, UNSETTLED_WAIT_MS)
-        return wait_ms
 
     def _time_to_next_retry_ms(self, now_ms: int) -> int:
         """Return the time until the next delayed partition is due, but at most the fetch wait time."""
@@ -370,7 +360,8 @@ class ReplicaFetcher:
         if not self.is_reachable:
             self.is_reachable = True
             logger.info("Fetching from leader %d again", self.leader_id)
-        self._is_idle = not response.responses
+
+        self._timing.is_idle = not response.responses
         if self._session.handle_response(response):
             self._process_response(response)
         if self._long_appends:
@@ -388,6 +379,7 @@ class ReplicaFetcher:
                 followed = self._states.followed.get(key)
                 if followed is None or followed.partition.leader_epoch != epoch:
                     continue
+
                 size = len(data.records or b"")
                 diverges = data.diverging_epoch is not None and data.diverging_epoch.end_offset >= 0
                 if data.error_code or diverges:
@@ -438,6 +430,7 @@ class ReplicaFetcher:
         except (ApiError, OSError) as error:
             self._delay(followed, error)
             return
+
         if self._states.backoffs:
             self._states.clear_backoff(followed)
         followed.lags = partition.log.log_end_offset < data.high_watermark
@@ -459,7 +452,6 @@ class ReplicaFetcher:
 
     def _add_disk_work(self, followed: FollowedPartition, work: DiskWork) -> None:
         self._states.move(followed, FetchState.BUSY)
-        self._busy_count += 1
         self._new_work.append((followed, followed.partition.leader_epoch, work))
 
     async def _start_disk_work(self, nursery: trio.Nursery) -> None:
@@ -468,12 +460,11 @@ class ReplicaFetcher:
             return
         started = self._new_work
         self._new_work = []
-        self._disk_progress_ms = self._clock.monotonic_ms()
+        self._timing.record_disk_work_begun(self._clock.monotonic_ms(), len(started))
         for followed, epoch, work in started:
             nursery.start_soon(self._run_disk_work, followed, epoch, work)
-        # A partition that misses the request loses two round trips, which is about as long as reconnecting takes.
-        wait_s = min(max(MIN_DISK_WORK_WAIT_S, self._leader.reconnect_s), MAX_DISK_WORK_WAIT_S)
-        with trio.move_on_after(wait_s):
+
+        with trio.move_on_after(self._timing.disk_work_wait_s(self._leader.reconnect_s)):
             for followed, _, _ in started:
                 while followed.state is FetchState.BUSY:
                     self._wakeup = trio.Event()
@@ -487,6 +478,5 @@ class ReplicaFetcher:
             self._delay(followed, error)
         else:
             self._states.move(followed, FETCHING)
-        self._busy_count -= 1
-        self._disk_progress_ms = self._clock.monotonic_ms()
+        self._timing.record_disk_work_ended(self._clock.monotonic_ms())
         self._wakeup.set()

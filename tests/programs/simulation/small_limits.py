@@ -70,7 +70,7 @@ LIMITS: dict[str, tuple[int, tuple[str, ...]]] = {
     "PREPARED_PER_STEP": (1, ("api.fetching.preparation",)),
     "PARTITIONS_PER_STEP": (1, ("api.fetching.reading",)),
     "MAX_OPENED_AT_ONCE": (1, ("server.partitions.replica_manager",)),
-    "MANY_PARTITIONS": (4, ("server.replication.fetcher",)),
+    "MANY_PARTITIONS": (4, ("core.replication.fetch_timing",)),
     "PARTITIONS_PER_BATCH": (2, ("server.controller.batches",)),
 }
 # These steps yield only at the end of a time slice, and virtual time does not pass during a computation.

@@ -5,7 +5,8 @@ from unittest.mock import Mock
 import pytest
 import trio
 
-from pykbroker.server.replication import fetcher, truncation
+from pykbroker.core.replication import fetch_timing
+from pykbroker.server.replication import truncation
 from pykbroker.server.replication.fetch_session import FetchSessionHandler
 from pykbroker.server.replication.fetcher import ReplicaFetcher
 from tests.support.world.admin import TOPIC, alter_config, create_topic_on, elect_leader
@@ -103,7 +104,7 @@ async def test_new_topics_do_not_reconnect_a_distant_busy_follower(cluster, monk
 
 @on_cluster(SETTINGS | {"max.incremental.fetch.session.cache.slots": "0"}, delay_s=0.001)
 async def test_follower_without_a_session_does_not_poll_after_a_new_topic(cluster, monkeypatch):
-    monkeypatch.setattr(fetcher, "MANY_PARTITIONS", 1)
+    monkeypatch.setattr(fetch_timing, "MANY_PARTITIONS", 1)
     responses = count_calls(monkeypatch, ReplicaFetcher, "_on_response")
     await create_topic_on(cluster, "t", 0, 1)
     await trio.sleep(2)

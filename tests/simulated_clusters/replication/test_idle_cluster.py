@@ -9,11 +9,11 @@ import pytest
 import trio
 
 from pykbroker.api.fetching import cached, preparation, reading, rows
+from pykbroker.core.replication import fetch_timing
 from pykbroker.server.partitions import local_commands, replica_manager
 from pykbroker.server.partitions.follower_tracking import record_follower_fetch
 from pykbroker.server.partitions.partition import Partition
 from pykbroker.server.partitions.waiters import FetchWaiter
-from pykbroker.server.replication import fetcher
 from pykbroker.server.replication.fetch_session import FetchSessionHandler
 from pykbroker.server.replication.fetcher import ReplicaFetcher
 from tests.support.world.cluster import Cluster
@@ -157,7 +157,7 @@ async def test_fetch_reads_again_only_when_enough_bytes_are_committed(
 async def test_changes_in_many_requests_do_not_each_cost_a_fetch_session(
     cluster: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(fetcher, "MANY_PARTITIONS", 2)
+    monkeypatch.setattr(fetch_timing, "MANY_PARTITIONS", 2)
     await cluster.create_topic("t", 6)
     await trio.sleep(20)
     restarts = []

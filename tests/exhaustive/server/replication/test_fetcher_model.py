@@ -28,6 +28,7 @@ from pykbroker.server.partitions.partition import Partition
 from pykbroker.server.partitions.partition_reads import diverging_epoch
 from pykbroker.server.replication import fetcher as fetcher_module
 from pykbroker.server.replication.fetch_session import FetcherOptions
+from pykbroker.server.replication.fetch_states import MIN_BACKOFF_MS
 from pykbroker.server.replication.fetcher import ReplicaFetcher
 from pykbroker.testing.simulated.disk import MemoryDisk
 from pykbroker.testing.simulated.threads import InlineThreads
@@ -170,7 +171,7 @@ class Leader:
             code, last = self.rng.choice((NOT_READY, NOT_READY, OTHER_ERROR)), self.backoffs.get(index)
             length_ms = OPTIONS.backoff_ms
             if code is NOT_READY:
-                length_ms = min(length_ms, 2 * last.length_ms if last else fetcher_module.MIN_BACKOFF_MS)
+                length_ms = min(length_ms, 2 * last.length_ms if last else MIN_BACKOFF_MS)
             self.backoffs[index] = Backoff(self.now_ms + length_ms, length_ms)
             return PartitionData(partition_index=index, error_code=code)
         # A leader before Kafka 2.7 reports no divergence, and any leader may be wrong about its range.
