@@ -1,23 +1,44 @@
 """The log of one partition: its segments, producer state and leader epochs.
 
-An append validates the batch (validate.py), checks the producer's sequence number, and rolls the segment if necessary.
-One call then writes a new 16-byte prefix and the rest of the batch as it was received. The end offset and the producer
-state change only after that, so a failed write leaves the log as it was. Large batches are written in advance
-(batch_file.py). flush.py describes how records become durable.
+A log is a sequence of *segments*, each a file of batches that is named after its first offset. Only the last, *active*
+one is appended to. The producer state, the leader epochs and the indexes are derived from the batches, and their files
+only save reading the log again. The difficulty is that a change takes several file operations, any of which can fail or
+be the last before a crash, and that flushes and compaction run in other threads meanwhile.
 
-Retention and DeleteRecords remove segments at the start, a follower truncates the end, and compaction replaces several
-segments with one (segment_swap.py).
+    log_start_offset          recovery_point              log_end_offset
+    deleted  |     flushed       |    only in the page cache    |
+
+An append validates the batch (validate.py), checks the producer's sequence number, and rolls the segment if necessary.
+One call then writes a new 16-byte prefix and the rest of the batch as it was received. Large batches are written in advance
+(batch_file.py). flush.py describes how records become durable. Retention and DeleteRecords remove segments at the start, a
+follower truncates the end, and compaction replaces several segments with one (segment_swap.py).
+
+A log is in one of three conditions:
+
+    condition    since                                     it then
+    open         `Log.open`                                does everything
+    failed       a flush or a truncation failed            can be read, but rejects appends and flushes (`failure`)
+    abandoned    `close` or `abandon`                      changes no file, whichever thread tries (fencing.py)
 
 Invariants:
 
-1. A crash between any two steps leaves a log without a gap. So deletion removes the oldest segment first, and
-   truncation the newest.
+1. A crash between any two steps leaves a log without a gap, because recovery could not tell a gap from lost records. So
+   deletion removes the oldest segment first, and truncation the newest.
 2. State that describes removed records goes with them: leader epochs, producer state, snapshots and the recovery point.
-3. After a failed flush or truncation, the contents of the disk are unknown. `failure` is then set, and the log rejects
-   appends until it is reopened.
-4. Work that began before a truncation or `abandon` has no effect, and an abandoned log creates, renames, marks and
-   deletes no file (fencing.py).
+   Otherwise a retried batch could pass for the duplicate of a record that no longer exists.
+3. After a failed flush or truncation, the contents of the disk are unknown: a second fsync can succeed although the
+   kernel has dropped the data. So the log stays failed until it is reopened.
+4. Work that began before a truncation or `abandon` has no effect, because its offsets may now mean other records. Such
+   work holds the `token` of its start, and both events expire that token.
 5. `segments` is not empty. `log_start_offset` and `recovery_point` are at most `log_end_offset`.
+6. The end offset and the producer state change only after the write. So a failed append, as on a full disk, leaves the
+   log open and as it was, and the producer can retry.
+
+Example: a follower's segments begin at 0, 100 and 200, its log ends at 250, and a thread is flushing it. The leader's log
+diverges at 150, so the follower calls `truncate_to(150)`. That marks the directory as having an unflushed truncation,
+removes segment 200, and shortens segment 100, which becomes the active one. It then expires the token, drops the epochs
+and snapshots after 150, and rebuilds the producer state from the last snapshot before. When the thread's flush ends, its
+token has expired, so the recovery point does not move to 250.
 
 Unless a method says otherwise, it must be called from the one thread that owns the log. Nothing here waits or reads a
 clock, and any method that touches the disk can raise OSError.
@@ -125,9 +146,8 @@ class Log:
 
         # Fetches that skip or cache their reads (`invalidate_reads`)
         self.version = 0
-        self.watchers: dict[
-            Callable[[Log], None], None
-        ] = {}  # Each is removed and called at the next change.
+        # Each is removed and called at the next change.
+        self.watchers: dict[Callable[[Log], None], None] = {}
 
         # Truncation, deletion and compaction
         self.truncated_bytes = loaded.truncated_bytes  # by recovery, when the log was opened
@@ -267,11 +287,13 @@ class Log:
             header, size, tail = validate_batch(
                 records, header or header_of(records), self.rules, origin, now_ms
             )
+
         has_producer = header.producer_id >= 0
         if has_producer and origin is CLIENT:
             earlier = self.producers.check(header)
             if earlier is not None:
                 return self._duplicate_result(earlier)
+
         base_offset = self.log_end_offset
         last_offset = base_offset + header.last_offset_delta
         max_timestamp = header.max_timestamp
@@ -280,6 +302,8 @@ class Log:
             self.epochs.assign(leader_epoch, base_offset)
         prefix = PREFIX.pack(base_offset, header.batch_length, leader_epoch)
         segment.append([prefix, *tail], size, last_offset, max_timestamp)
+
+        # The batch is stored, so the state may change now (invariant 6).
         if has_producer:
             self.producers.update(header, base_offset, records, now_ms)
             if self.producers.aborted:
@@ -390,6 +414,7 @@ class Log:
         segment = self._segment_for(size, first.base_offset, last.last_offset, max_timestamp, now_ms)
         if file is not None and segment.size:
             segment = self._roll_for(first.base_offset, last.last_offset, now_ms)
+
         for _, header in batches:
             self.epochs.assign_if_later(header.partition_leader_epoch, header.base_offset)
         try:
@@ -406,6 +431,7 @@ class Log:
             with suppress(OSError):
                 self.epochs.truncate_end(self.log_end_offset)
             raise
+
         self.log_end_offset = last.next_offset
         for position, header in batches:
             self.producers.replay(header, memoryview(records)[position : position + header.size], now_ms)
@@ -424,10 +450,13 @@ class Log:
         active = self.segments.active
         if self.failure is not None:
             raise self._offline_error(self.failure)
+
         is_full = active.size + size > self.rules.segment_bytes or active.indexes_full
         fits_index = 0 <= last_offset - active.base_offset <= MAX_RELATIVE_OFFSET
         if is_full or not fits_index:
             return self._roll_for(base_offset, last_offset, now_ms)
+
+        # A segment's age is measured in its records' timestamps, or by the clock if they have none.
         if active.size and not 0 <= max_timestamp <= self._no_roll_upto:
             first_timestamp = active.first_timestamp()
             has_timestamps = first_timestamp >= 0 and max_timestamp >= 0
@@ -461,6 +490,7 @@ class Log:
         old = self.segments.active
         if not old.size and old.base_offset == base_offset:
             return old
+
         new = LogSegment(self.pool, self.files, self.path, base_offset, 0, self._limits, now_ms)
         try:
             if old.size:
@@ -474,6 +504,7 @@ class Log:
         except OSError:
             old.sealed = False  # it remains the active segment
             raise
+
         self.segments.append(new)
         self._snapshot_bytes_before_active += old.size
         self.flush_state.directory_changed = True
@@ -519,6 +550,7 @@ class Log:
         upto = upto_offset if upto_offset < log_end else log_end
         if offset >= upto:
             return b""
+
         base_offsets = self.segments.base_offsets
         index = self.segments.index_of(offset)
         # Compaction may have removed all records from `offset` to the end of its segment. The read then tries the next.
@@ -621,10 +653,12 @@ class Log:
                 ErrorCode.OFFSET_OUT_OF_RANGE,
                 f"offset {offset} is above the log end offset {self.log_end_offset}",
             )
+
         if offset > self.log_start_offset:
             self.damage.delete_before(offset)
         self.log_start_offset = max(self.log_start_offset, offset)
         self.epochs.truncate_start(self.log_start_offset, self.segments.first_offset)
+
         obsolete_count = self.segments.index_of(self.log_start_offset)
         self._remove_segments(self.segments[: min(obsolete_count, DELETE_BATCH_SIZE)])
         self._snapshots.remove_before(self.segments.first_offset)
@@ -649,12 +683,14 @@ class Log:
         is_unchanged = shrink.token.is_current and old is shrink.segment and old.size == shrink.end
         if not (is_usable and is_unchanged):
             return False
+
         self.flush_state.directory_changed = True
         # A snapshot needs the batches after it, and the index entries before it.
         if old is self.segments.active:
             self._snapshots.remove_all()
         else:
             self._snapshots.remove_before(self.segments[1].base_offset)
+
         base_offset = shrink.replace()
         new = LogSegment(
             self.pool, self.files, self.path, base_offset, shrink.size, old.limits, old.created_ms
@@ -667,6 +703,7 @@ class Log:
             self._snapshot_bytes_before_active += old.size - new.size
         self.segments.replace([old], new)
         self.invalidate_reads()
+
         with suppress(OSError):  # The indexes are rebuilt at their first use, and the snapshot is optional.
             new.rebuild_indexes()
             self._take_snapshot(self.log_end_offset)
@@ -698,6 +735,7 @@ class Log:
         if offset >= self.log_end_offset:
             self.epochs.truncate_end(offset)  # an empty epoch that starts here is not in the leader's log
             return
+
         is_marked = self.unflushed_truncation.set()
         if quarantine is not None:
             with self.truncating():
@@ -705,6 +743,7 @@ class Log:
                 # The newest segment goes first (invariant 1).
                 for segment in reversed(self.segments.starting_at_or_after(offset)):
                     quarantine.take_file(segment)
+
         with self.truncating():
             if offset > self.segments.first_offset:
                 self._truncate_to(offset, is_marked)
@@ -740,6 +779,7 @@ class Log:
             # Otherwise a power cut could restore these files and keep the shortened segment. Recovery would not notice,
             # because it scans nothing before the latest flushed snapshot.
             self.files.sync_directory(self.path)
+
         active = self.segments.active
         active.sealed = False
         active.truncate(offset)
@@ -778,6 +818,7 @@ class Log:
             if not self.segments:  # a log always has a segment, whatever fails
                 self.segments.append(new)
         new.create()
+
         has_moved = offset != self.log_start_offset
         self.log_start_offset = offset
         self._after_truncation(offset)
@@ -824,6 +865,7 @@ class Log:
         are_unchanged = token.is_current and [each.base_offset for each in old] == bases
         if not are_unchanged or old[-1] is self.segments.active:
             return None
+
         self.invalidate_reads()
         self._truncation_replay.discard()
         created_ms = old[-1].created_ms
@@ -838,11 +880,13 @@ class Log:
             suffix=segment_swap.SWAP_SUFFIX,
         )
         new.sealed = True
+
         self._pending_swap = SegmentSwap(self.files, old, new, cleaned.suffix)
         self.segments.replace(old, new)
         self.flush_state.directory_changed = True
         self.finish_swap()
         self._snapshots.remove_at(set(bases[1:]))  # These offsets are now inside the new segment.
+
         obsolete = self.files_to_delete
         self.files_to_delete = []
         return obsolete
@@ -874,6 +918,7 @@ class Log:
         has_rolled = self.recovery_point < active_offset or bool(snapshots.unsynced)
         resume_offset = max(active_offset, snapshots.latest_offset)
         has_flushed_more = self.recovery_point > resume_offset
+
         size = self._bytes_since_snapshot()
         is_long = size >= CHECKPOINT_SNAPSHOT_BYTES and self.producers.is_snapshot_due(size)
         if (has_rolled or has_flushed_more) and is_long:

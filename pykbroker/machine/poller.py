@@ -5,31 +5,51 @@ immediately, so here one task watches all sockets. It has its own edge-triggered
 registered once, and Trio waits only for that epoll. On systems without epoll (macOS and Windows), task_poller.py
 provides the same behavior, more slowly, with one task per socket.
 
-Fairness. A callback (`OnReady`) yields after about a millisecond, which is its *turn*. A *round* is the time that
-everything with work needs for one turn each. Whatever has work gets its turn within a few rounds, however many others
-there are. To that end, each *pass* polls the sockets once, and then serves four queues in FIFO order:
+The poller thus takes over Trio's job of being fair. A callback (`OnReady`) yields after about a millisecond, which is the
+socket's *turn*. Each *pass* polls the sockets once, and then gives turns to four queues in FIFO order:
 
-1. All established sockets that have become ready. So a light client is served between the turns of heavy ones.
-2. Sockets with their first data or with the end of their stream: as many as in step 1, and at least MIN_CHURN_PER_PASS.
-   Thousands can arrive at once. Kafka's processors take 20 new connections per pass for the same reason.
-3. Sockets that yielded with work left in an earlier pass: one, and more for as long as steps 1 and 2 took.
-4. The calls of `call_soon`: those that are queued, and those that they add for as long as steps 1 and 2 took.
+1. All *established* sockets that have become ready. So a light client is served between the turns of heavy ones.
+2. The *churn*: sockets with their first data or with the end of their stream. Thousands can arrive at once, so a pass
+   takes as many as in step 1, and at least MIN_CHURN_PER_PASS. Kafka's processors take 20 new connections per pass for
+   that reason.
+3. The *unfinished* sockets, which yielded with work left in an earlier pass: one, and more for as long as steps 1 and 2
+   took.
+4. The calls of `call_soon`: those that are queued, and those that they add for as long as steps 1 and 2 took. With at most
+   CROWD_SIZE ready sockets, this step is skipped until the first call has waited for a millisecond.
 
-Tasks get their turns from Trio. The poller yields to them after TURN_MS, or after as long as they have last taken.
+A socket's state is the collection that holds it. Until its first event it is in none.
 
-Replication needs more than an equal turn, because one connection carries what hundreds of producers write. So after
-each millisecond of the others, one of the *urgent* sockets gets an extra turn.
+    first event, or the end of the stream        -> churn
+    its turn comes, and it has had data          -> established
+    its callback returns True                    -> unfinished
 
-Batched responses. Sockets that are ready together send their responses together, after the last of them was served or
-after a millisecond (`Poller.defer`). The code then stays in the CPU's caches, and a client with several connections
-wakes up once for all responses. With 50 connections, this saves an eighth of the CPU time.
+Invariants:
 
-Lingering. A client that waits for each response sends its next request within a few hundred microseconds. Going through
-Trio's loop each time would cost more than the request itself (48 us for a bare checkpoint). So while no other task can
-run, the poller blocks in its own epoll, for up to LINGER_S at a time and MAX_TURN_MS in total. It can delay deadlines,
-signals and results of worker threads by that much, but never a task that is ready. If no other task has run since its
-last turn, it lingers for ALONE_LINGER_S: librdkafka pauses for a full millisecond in each transaction, and a useless
-wakeup just before that pause ends costs about a tenth of the transaction.
+1. A socket is in at most one of the three collections, so it gets one ordinary turn per pass however many events it has.
+2. Epoll reports each event only once. So a socket with work left stays queued, and its events are collected until its turn.
+3. No queue starves. Each pass serves at least one entry of steps 2 and 3, and their share grows with the time of the
+   others.
+4. Tasks do not starve either. While one is ready, the poller yields to Trio after TURN_MS, or after as long as the tasks
+   have last taken, and otherwise after MAX_TURN_MS. It then continues the same pass.
+
+Three refinements serve particular loads:
+
+- Replication needs more than an equal turn, because one connection carries what hundreds of producers write. So after each
+  millisecond of the others, one of the *urgent* sockets gets an extra turn.
+- Sockets that are ready together send their responses together, after the last of them was served or after a millisecond
+  (`Poller.defer`). The code then stays in the CPU's caches, and a client with several connections wakes up once for all
+  responses. With 50 connections, this saves an eighth of the CPU time.
+- A client that waits for each response sends its next request within a few hundred microseconds. Going through Trio's
+  loop each time would cost more than the request itself (48 us for a bare checkpoint). So while no other task can run,
+  the poller *lingers*: it blocks in its own epoll for up to LINGER_S at a time. That can delay deadlines, signals and
+  results of worker threads by MAX_TURN_MS, but never a task that is ready. If no other task has run since the poller last
+  yielded, it lingers for ALONE_LINGER_S: librdkafka pauses for a full millisecond in each transaction, and a useless
+  wakeup just before that pause ends costs about a tenth of the transaction.
+
+Example: 20 producers have each sent more than a turn's work, so all 20 are unfinished. A consumer's heartbeat arrives.
+The next pass serves the heartbeat in step 1, which takes next to no time, and so only one producer in step 3. The
+heartbeat has waited for one turn, and not for 20. If 1,000 clients now connect and send a request, each pass also serves
+eight of them.
 """
 
 from __future__ import annotations
@@ -50,7 +70,8 @@ logger = get_logger(__name__)
 
 CALLBACK_FAILED = "Unexpected error while handling a socket"
 
-LINGER_S, ALONE_LINGER_S = 0.001, 0.002
+LINGER_S = 0.001
+ALONE_LINGER_S = 0.002
 TURN_MS = 2  # The clock counts whole milliseconds, so this is 1.5 ms on average.
 MAX_TURN_MS = 4
 MIN_CHURN_PER_PASS = 8
@@ -224,15 +245,18 @@ class EpollPoller:
             has_more = False
             tasks_ms = 0
             while True:
+                # Find out how long the other tasks have taken. One of the steps is that of this task.
                 other_steps = self._runnable.steps - 1
                 self._runnable.steps = 0
                 self._linger_s = LINGER_S if other_steps else ALONE_LINGER_S
                 away_ms = self._time_taken_ms(yielded_ms, other_steps) if other_steps > 1 else 0
-                # A wait for sockets can span idle time and any number of rounds, so it never lengthens the next turn.
+                # A wait for sockets can span idle time and any number of passes, so it never lengthens the next turn.
                 tasks_ms = away_ms if has_more else min(away_ms, tasks_ms)
+
                 self._is_in_turn = True
                 has_more = self._turn(tasks_ms)
                 self._is_in_turn = False
+
                 yielded_ms = self._now_ms()
                 if has_more:
                     await trio.lowlevel.checkpoint()
@@ -254,13 +278,16 @@ class EpollPoller:
         """
         now_ms = self._now_ms
         runnable_tasks = self._runnable.tasks
-        started_ms = slice_ms = now_ms()
+        started_ms = now_ms()
+        slice_ms = started_ms
         self._deferred = []
         while True:
             try:
                 for fd, on_ready, ended in self._pass:
                     if on_ready(ended):
                         self._queue_unfinished(fd, on_ready)
+
+                    # The rest is due once per tick of the clock, which is every millisecond.
                     now = now_ms()
                     if now != slice_ms:
                         self._run_deferred()
@@ -275,6 +302,7 @@ class EpollPoller:
             except Exception:  # As in `call_guarded`, but with one `try` for all sockets.
                 logger.exception(CALLBACK_FAILED)
                 continue  # Resumes with the next socket.
+
             self._run_deferred()
             if not self._begin_pass():
                 return False
@@ -293,7 +321,8 @@ class EpollPoller:
             self._queue_unfinished(fd, on_ready)
 
     def _run_deferred(self) -> None:
-        calls, self._deferred = self._deferred, None
+        calls = self._deferred
+        self._deferred = None
         for call in calls or ():
             try:
                 call()
@@ -305,11 +334,15 @@ class EpollPoller:
         ready = self._poll()
         is_crowded = len(ready) > CROWD_SIZE
         self.has_queue = is_crowded or len(self._unfinished) > 1
+
+        # The calls of `call_soon` wait for up to a millisecond while sockets are ready, so that they run in batches.
         turn_count = len(ready) + bool(self._unfinished)
         runs_calls = is_crowded
         if self._soon and (not turn_count or self._now_ms() != self._soon_ms):
             runs_calls = True
             turn_count += len(self._soon)
+
+        # A pass that has only one kind of turn needs no generator.
         if self._unfinished or (runs_calls and ready):
             self._pass = self._all_turns(ready, runs_calls)
         elif runs_calls:
@@ -317,6 +350,7 @@ class EpollPoller:
             self._soon = deque()
         else:
             self._pass = iter(ready)
+
         if turn_count > 1:
             self._deferred = []
         return turn_count > 0
@@ -362,6 +396,7 @@ class EpollPoller:
             elif fd in self._watched:
                 churn[fd] = churn.get(fd, 0) | events
                 established.pop(fd, None)
+
         if churn:
             for fd in list(islice(churn, max(MIN_CHURN_PER_PASS, len(ready)))):
                 ready.append(self._dequeue(fd, churn))

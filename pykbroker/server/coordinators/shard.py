@@ -1,27 +1,48 @@
 """A coordinator shard: a state machine, the partition that stores its records, and the waiting requests.
 
-The shard works in *turns*. A turn decides commands, applies their records at once so that the next command sees them,
-and appends the records together, as one batch unless some are transactional. It contains no await, so it needs no lock.
-Every reply and effect is withheld until the high watermark has passed everything applied before it, even if its own
-command wrote nothing.
+A coordinator of groups or transactions keeps its state in memory, and its only durable copy in a partition of an internal
+topic. After a failover, another broker replays that partition. So a client must never learn of a state that the replay
+would not reach. But waiting for replication after each command would allow only one command per round trip between
+brokers.
 
-While no append is in flight, a request runs its turn in its connection's task, so a heartbeat costs one function call.
-While an append is being replicated, requests queue up and share the next turn. The shard's background task runs those
-turns and the timers. It exists only while there is work or a timer, so an unused partition costs nothing.
+The shard therefore lets its machine run ahead of the high watermark, and withholds the results instead. It works in
+*turns*. A turn decides commands, applies their records at once so that the next command sees them, and appends the
+records together, as one batch unless some are transactional. A shard is LOADING, ACTIVE and CLOSED, in that order, for
+one leader epoch. While it is ACTIVE, it alternates between two phases:
 
-The shard does not block the event loop. The background task applies and writes a large decision in parts, and yields
-between them while requests to this shard queue up. Examples are the offsets of thousands of partitions, or the
-tombstones for a topic that many groups read. Due timers and effects also run a few at a time (machine/time_slice.py).
+    phase        means                                      a new request
+    idle         all applied records are committed          runs its turn at once, in its connection's task
+    in flight    an append is being replicated, or a        is queued, and shares the next turn with the others
+                 large decision is being applied
+
+The shard's background task runs the queued turns and the timers. It exists only while there is work or a timer, so an
+unused partition costs nothing.
+
+Invariants:
+
+1. A turn contains no await, so it needs no lock, and the log has the records in the order in which the machine applied
+   them.
+2. Every reply and effect is withheld until the high watermark has passed everything that was applied before it. That
+   holds even if its own command wrote nothing, because it may have read what another one wrote.
+3. Nothing is rolled back. If the machine and the log may differ, the shard closes, and its owner creates a new one that
+   replays the log.
+4. The coordinator's own commands have no client that could retry. So they are deferred instead of rejected, and keep
+   their order.
+5. The shard does not block the event loop. The background task applies a large decision in parts, such as the offsets of
+   thousands of partitions, and runs due timers, effects and replies a few at a time (machine/time_slice.py).
 
 Failures:
 
 - Below min.insync.replicas, commands that may write fail with COORDINATOR_NOT_AVAILABLE before they are decided.
-  Internal commands are deferred instead, and keep their order.
 - If replication times out, the waiting requests get the same error. Their records remain in the log and the machine.
-- If an append fails otherwise, the machine and the log may differ. Nothing is rolled back: waiting requests get
-  NOT_COORDINATOR, the shard closes, and its owner creates a new one that replays the log. A bug in the machine has the
-  same result, and logs one traceback.
+- If an append fails otherwise, or the machine has a bug, the shard closes, and the waiting requests get NOT_COORDINATOR.
 - A bug during loading closes the shard, and the next request triggers another attempt.
+
+Example: the shard is idle, and consumer A commits an offset. Its turn appends a record at offset 40 and withholds the
+reply. While the followers fetch that record, B commits too and C sends a heartbeat, so both are queued. The high
+watermark reaches 41: the task replies to A, and runs one turn for B and C. C has written nothing, but gets its reply
+together with B, at the high watermark 42. With a replication factor of 1, each append is committed at once, and every
+request gets its reply within its own turn.
 
 Kafka counterpart: CoordinatorRuntime.CoordinatorContext.
 """
@@ -73,7 +94,7 @@ EFFECTS_PER_TURN = 2  # One request may need two effects: a producer ID, then ma
 RECORDS_PER_TURN = 200  # Records of one decision.
 REPLIES_PER_TURN = 50  # Trio runs every woken request before it polls the sockets again.
 
-RETRY_DEFERRED = "put off"  # The key and command of the timer that retries deferred commands.
+RETRY_DEFERRED = "retry deferred"  # The key and command of the timer that retries deferred commands.
 HANDOVER_POLL_S = 0.5
 DISK_RETRY_S = 10.0  # The delay before writing again to a log whose disk failed.
 DEFERRED_RETRY_S = 1.0
@@ -194,6 +215,7 @@ class Shard(Generic[Command, MachineRecord]):
             )
             self.close()
             return
+
         if self.state is ShardState.LOADING:
             logger.debug("Loaded the coordinator state from %s: %d records", self.name, count)
             self._activate()
@@ -231,11 +253,14 @@ class Shard(Generic[Command, MachineRecord]):
             self._partition.waiters.unpark()  # Wake `_load` if it waits for leadership.
         self.state = ShardState.CLOSED
         self.loading_ended.set()
+
         self._timers.clear()
         for queue in (self._queue, self._deferred, self._replies, self._effects):
             queue.clear()
         self._large_decision = None
-        waiting, self._waiting = self._waiting, {}
+
+        waiting = self._waiting
+        self._waiting = {}
         error = ApiError(ErrorCode.NOT_COORDINATOR, "the coordinator moved or restarted; retry the request")
         for pending in waiting.values():
             pending.complete(None, error)
@@ -277,10 +302,12 @@ class Shard(Generic[Command, MachineRecord]):
             if self.state is ShardState.LOADING:
                 return PendingLoad(self, command)
             raise ApiError(ErrorCode.NOT_COORDINATOR, f"this broker is not the coordinator for {self.name}")
+
         self._last_ticket += 1
         ticket: Any = self._last_ticket
         pending: PendingResult[Result] = PendingResult(self.abandon, ticket)
         self._waiting[ticket] = pending
+
         queued: tuple[Any, Ticket] = command, ticket
         if self._replies or self._queue or self._in_flight:
             if len(self._queue) >= MAX_QUEUED_REQUESTS:
@@ -365,6 +392,7 @@ class Shard(Generic[Command, MachineRecord]):
                 self._set_timer(RETRY_DEFERRED, DEFERRED_RETRY_S, RETRY_DEFERRED)
             else:
                 self._fail_request(ticket, error)
+
         if batches:
             self._append(batches, now_ms)
         if not self._in_flight:
@@ -421,6 +449,7 @@ class Shard(Generic[Command, MachineRecord]):
                 for record in batch.records:
                     machine.apply(record, batch.producer)
                 add_records(batches, map(machine.encode, batch.records), now_ms, batch.producer)
+
         for timer in decision.timers:
             if timer.command is None:
                 self._timers.cancel(timer.key)
@@ -453,12 +482,14 @@ class Shard(Generic[Command, MachineRecord]):
 
     def _release_replies(self) -> None:
         """Release replies and start effects. Everything that was applied must be committed."""
-        replies, self._replies = self._replies, []
+        replies = self._replies
+        self._replies = []
         # A rebalance completes for all members at once. The background task releases the remaining replies.
         if len(replies) > REPLIES_PER_TURN:
             self._replies = replies[REPLIES_PER_TURN:]
             del replies[REPLIES_PER_TURN:]
             self._wake()
+
         for ticket, result in replies:
             pending = self._waiting.pop(ticket, None)
             if pending is not None:
@@ -591,18 +622,20 @@ class Shard(Generic[Command, MachineRecord]):
             else:
                 self._is_stalled = False
                 return
+
         timeout_error = ApiError(
             ErrorCode.COORDINATOR_NOT_AVAILABLE, f"replication of {self.name} did not complete in time"
         )
         if not self._is_stalled:
             self._is_stalled = True
             logger.warning("Failing requests with COORDINATOR_NOT_AVAILABLE: %s", timeout_error.message)
-        replies, self._replies = self._replies, []
-        queued, self._queue = self._queue, []
-        self._queue = [(command, None) for command, ticket in queued if ticket is None]
-        for ticket in [reply.ticket for reply in replies] + [
-            ticket for _, ticket in queued if ticket is not None
-        ]:
+
+        # The queued requests fail too, and only the coordinator's own commands stay (invariant 4).
+        tickets = [reply.ticket for reply in self._replies]
+        tickets += [ticket for _, ticket in self._queue if ticket is not None]
+        self._replies = []
+        self._queue = [(command, None) for command, ticket in self._queue if ticket is None]
+        for ticket in tickets:
             self._fail_request(ticket, timeout_error)
         await trio.sleep(pause_s)
 

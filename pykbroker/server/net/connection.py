@@ -1,20 +1,39 @@
-"""One connection as a state machine over a Transport: it frames requests, passes them to a service, and sends the responses.
+"""One connection as a state machine over a Transport: it frames requests, passes them to a service, and sends the
+responses.
 
-Nothing here blocks. The poller calls `on_ready` when the transport may have become readable or writable, and the connection
-then proceeds as far as it can: it reads (frame_receiver.py), processes every complete frame, and sends all responses in one
-call (response_queue.py). It is muted, as Kafka mutes a channel, and neither reads nor processes anything while
+Most requests are handled at once, and a task per connection would cost more than they do
+(docs/decisions/0005-one-poller.md). So nothing here blocks. The poller calls `on_ready` when the transport may have
+become readable or writable, and `_pump` then proceeds as far as it can: it sends what is pending (response_queue.py),
+reads (frame_receiver.py), and processes every complete frame. Only a request that has to wait gets a task, or is
+completed later by the service.
 
-- a request is waiting (`RequestState`),
+`RequestState` shows the life of a request. The connection is *muted*, as Kafka mutes a channel, and neither reads nor
+processes anything while
+
+- a request is WAITING or PARKED,
 - the kernel has not accepted all responses (`ResponseQueue.size`), or
 - it waits for memory (`MemoryAccount.is_queued`).
 
-If the peer sends EOF, a waiting request is notified (`when_ended`). Most such peers are gone, but a few still read.
+Invariants:
 
-A connection yields after one to two milliseconds, wherever it is in the received data, and the poller calls it again after
-the other connections (machine/poller.py). Responses are sent strictly in the order of the requests. A peer that sends
-without reading can tie up only one read and the responses to it, up to about SEND_ABOVE bytes.
+1. At most one request is in progress, so responses leave strictly in the order of the requests, as the protocol demands.
+2. Nothing is processed while a response is unsent. A peer that sends without reading can therefore tie up only one read and
+   the responses to it, up to about SEND_ABOVE bytes.
+3. Events are edge-triggered, so one that arrives while the connection is muted is remembered (`FrameReceiver.is_readable`),
+   and whatever unmutes the connection calls `_proceed` or `reschedule`.
+4. A turn ends after one to two milliseconds, wherever the connection is in the received data. The poller calls it again
+   after the other connections.
+5. An error closes only this connection, because one task serves all of them.
 
-Kafka's counterpart is KafkaChannel. docs/decisions/0005-one-poller.md compares this design with one task per connection.
+If the peer sends EOF, a waiting request is notified (`when_ended`) and responds with what it has. Most such peers are
+gone, but a few still read, so the connection closes only when it reads the EOF or a send fails.
+
+Example: one read returns three frames: a Metadata request, a Fetch that has to wait, and a Heartbeat. `_process` responds
+to the first, and stops at the Fetch, which is now WAITING. `_pump` sends the Metadata response, and the Heartbeat stays
+in the buffer. Later a record arrives, and the service calls `complete`. That sends the Fetch response, and then processes
+the Heartbeat.
+
+Kafka counterpart: KafkaChannel.
 """
 
 from __future__ import annotations
@@ -398,6 +417,7 @@ class Connection:
         responses = self._responses
         deadline_ms = None  # set at the first use of the clock; a turn takes 1 to 2 ms, and shorter ones cost more sends
         while True:
+            # Send first, because nothing is processed while a response is unsent.
             if responses.size:
                 is_small = responses.size <= SEND_ABOVE and not responses.is_streaming
                 if is_small and receiver.unprocessed is None and self.poller.defer(self._send_deferred):
@@ -412,16 +432,21 @@ class Connection:
                         has_more = True
                         break
                     continue
+
+            # Stop if there is no input, if the connection is muted, or if its turn is over.
             if not (receiver.is_readable or receiver.unprocessed):
                 break
             if self._state is WAITING or self._state is PARKED or self.closed or memory.is_queued:
                 break
-            self.last_active_ms = now_ms = self._now_ms()
+            now_ms = self._now_ms()
+            self.last_active_ms = now_ms
             if deadline_ms is None:
                 deadline_ms = now_ms + 1
             if only_send or now_ms > deadline_ms:
                 has_more = True
                 break
+
+            # Take the oldest input: the rest of the last read, the rest of an incomplete frame, or a new read.
             if receiver.unprocessed is not None:
                 data, at, size = receiver.take_unprocessed()
                 self._process(data, at, size, deadline_ms)
@@ -432,6 +457,8 @@ class Connection:
                 self._process(received, 0, len(received), deadline_ms)
             elif received is not None:  # EOF
                 self._close_after_peer()
+
+        # What the kernel has not accepted counts against the broker's memory for responses.
         if (responses.size or memory.response_bytes) and not (self.closed or memory.is_queued):
             responses.charge(receiver.uncharged_bytes)
         return has_more
@@ -457,9 +484,11 @@ class Connection:
                     self._receiver.keep_incomplete(data, at)
                     at = size
                     break
+
                 # Pending responses are sent first, so that a connection never waits for memory while it holds some.
                 if response_pool.is_crowded and (pending or not memory.may_respond(data, start, end)):
                     break
+
                 self._state = SERVING
                 result = self.service.serve(self, data, start, end)
                 at = end
@@ -473,6 +502,7 @@ class Connection:
                 elif result is None:
                     self._state = IDLE
                 else:
+                    # The request waits, which mutes the connection.
                     if self._state is SERVING:
                         self._state = WAITING
                         if size > FREE_BYTES and not self.closed:
@@ -482,6 +512,7 @@ class Connection:
                     if result is not DELAYED:
                         self.spawn(self.await_response, result)
                     break
+
                 if at == size or self._now_ms() > deadline_ms:
                     break
         except (ProtocolError, FrameError) as error:
@@ -489,6 +520,7 @@ class Connection:
                 self._responses.adopt(parts, pending)
                 self._responses.send(self._sends_files)  # respond to the valid requests before the bad one
             raise ProtocolError(str(error)) from None
+
         self._responses.adopt(parts, pending)
         if at < size:
             if not self.closed:

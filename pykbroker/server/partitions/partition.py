@@ -1,5 +1,13 @@
 """One replica of a partition on this broker: its role, its high watermark, and appends to and reads from its log.
 
+The log stores records, but does not know which of them are safe. A record that only the leader has can vanish in an
+election, so no consumer may see it, and no producer with `acks=all` may be told that it is stored. `Partition` draws that
+line, which is the *high watermark*, and wakes whatever waits for it to move (waiters.py).
+
+What a replica may do depends on its `Role`. A LEADER appends and computes the high watermark, a FOLLOWER copies both, and
+the three other roles belong to a leader that is giving way. A leader can also be *in doubt*. roles.py lists the
+transitions.
+
 An append is synchronous. It validates, writes, advances the high watermark and wakes the waiters without an await in
 between, so records are stored in the order of the calls and no lock is needed.
 
@@ -8,13 +16,25 @@ Invariants:
 1. `log_start_offset <= last_stable_offset <= high_watermark <= log_end_offset`. Followers read up to the log end offset,
    consumers up to the high watermark, and `read_committed` consumers up to the last stable offset.
 2. A record is committed when it is below the high watermark. The high watermark of an only replica is its log end offset.
-   With followers, in_sync_replicas.py derives it from their fetches. If `flush.messages` requires a flush, the leader's own
-   copy counts only after that flush.
+   With followers, in_sync_replicas.py derives it from their fetches, and it stands still below `min.insync.replicas`. If
+   `flush.messages` requires a flush, the leader's own copy counts only after that flush.
 3. A produce request with `acks=all` is acknowledged only when its records are committed. The same holds for `acks=1` while
-   the leadership is in doubt (roles.py).
-4. Losing the leadership or the log wakes every waiter.
-5. Nothing is appended to a truncated log until the truncation is flushed (log/flushing/truncation_marker.py). The
-   fetcher starts that flush, or upkeep.py if the role changes first.
+   the leadership is in doubt, because another leader may be overwriting these offsets.
+4. A wait for an offset fails if the log was truncated meanwhile, because that offset may now hold another record. It
+   survives a new leader epoch of this broker.
+5. Losing the leadership or the log wakes every waiter, so that its client can look for the new leader at once.
+6. Nothing is appended to a truncated log until the truncation is flushed (log/flushing/truncation_marker.py). Otherwise a
+   power cut could mix old and new records. The fetcher starts that flush, or upkeep.py if the role changes first.
+
+Example: broker 1 leads with the ISR [1, 2, 3], and all logs end at the high watermark 100. A producer sends 10 records with
+`acks=all`. The append wakes the fetches of both followers, and no consumer. Broker 2 then fetches from 110, which changes
+nothing, because broker 3 is still at 100. Now one of three things happens:
+
+- Broker 3 fetches from 110 too. The high watermark becomes 110, the producer is acknowledged, and the consumers are woken.
+- Broker 3 leaves the ISR. With `min.insync.replicas=2` the result is the same. With 3, the producer gets
+  NOT_ENOUGH_REPLICAS_AFTER_APPEND, and the records stay in the log, uncommitted.
+- The controller elects broker 3. The producer gets NOT_LEADER_OR_FOLLOWER and retries there, and this log is truncated to
+  100.
 
 `Partition` declares all state of a replica, and only its methods assign its fields. Its parts are `PartitionWaiters`,
 `LogFlusher` and `DiskFaults`. The functions in follower_tracking.py, offset_lookups.py, record_deletion.py and
@@ -147,6 +167,7 @@ class Partition:
         self.settings = settings
         self.flush_messages = 0 if settings.flush_messages == NEVER else settings.flush_messages
         self._update_min_isr()
+
         replica = self.index, self.broker_id
         self.is_leader_throttled = is_throttled_replica(
             settings.leader_replication_throttled_replicas, *replica
@@ -154,6 +175,7 @@ class Partition:
         self.is_follower_throttled = is_throttled_replica(
             settings.follower_replication_throttled_replicas, *replica
         )
+
         if settings is not self.log.settings:
             self.log.update_settings(settings)
         self.recheck_high_watermark()
@@ -182,11 +204,13 @@ class Partition:
         """Apply the leader, epoch and ISR that the controller has sent, unless they are stale. This ends any doubt."""
         if self._is_stale(image):
             return
+
         is_new_epoch = image.leader_epoch > self.leader_epoch
         if image.leader == self.broker_id:
             self._make_leader(image, is_new_epoch)
         else:
             self._make_follower(image)
+
         has_advanced = self.advance_high_watermark()
         was_in_doubt = self.in_doubt
         self.in_doubt = False
@@ -221,6 +245,7 @@ class Partition:
         self._set_assignment(image)
         if is_new_epoch:
             self._assign_epoch()
+
         if image.replicas == (self.broker_id,):
             self.followers = None
         elif self.followers is None or is_new_epoch:
@@ -404,6 +429,8 @@ class Partition:
             may_release = followers.eligible and not followers.has_proposed_release
             if may_release and followers.needs_release(limit, leader_limit):
                 self.options.check_isr(self.topic, self.index)
+
+        # A truncation or a deletion may have left the high watermark outside the log.
         if limit > before or not self.log.log_start_offset <= before <= self.log.log_end_offset:
             self.set_high_watermark(max(before, limit))
         return self.high_watermark != before
@@ -422,6 +449,7 @@ class Partition:
         read_uncommitted, read_committed, read_all = waiters.fetches
         if self.is_leader and self.high_watermark == self.log.log_end_offset:
             self._uncommitted_bytes = 0
+
         waiters.unpark()
         for waiter in tuple(read_uncommitted):
             waiter.appended(byte_count)
@@ -532,7 +560,7 @@ class Partition:
         """Append one batch. See `Log.append` for `checked` and `header`.
 
         Raises:
-            ApiError: NOT_LEADER_OR_FOLLOWER, NOT_ENOUGH_REPLICAS (for `required_acks=-1` or invariant 5), or an error of
+            ApiError: NOT_LEADER_OR_FOLLOWER, NOT_ENOUGH_REPLICAS (for `required_acks=-1` or invariant 6), or an error of
                 the log.
             OSError: The write failed.
         """
@@ -542,12 +570,15 @@ class Partition:
             self.check_min_insync_replicas()
         if self.log.unflushed_truncation.is_set and self.log.failure is None:
             raise self._unflushed_truncation_error()
+
+        # A producer has several batches in flight, and a later one must not be stored while an earlier one is being retried.
         if header is None:
             header = header_of(records)
         if self._rejected_batches.entries:
             self.check_rejected_batches(header, only_unknown=True)
         if not self.log.log_end_offset and origin is AppendOrigin.CLIENT:
             self._check_first_batch(header)
+
         try:
             appended = self.log.append(
                 records, self.leader_epoch, self.clock.now_ms(), origin, checked, header
@@ -561,6 +592,7 @@ class Partition:
             raise
         if self.faults.write_failed:
             self.faults.record_write_success()
+
         last_offset = appended.last_offset
         if last_offset >= self.high_watermark:
             self._after_append(last_offset + 1, appended.size)
@@ -574,6 +606,8 @@ class Partition:
         """Advance the high watermark and notify the waiters after the log has grown by `byte_count`."""
         waiters = self.waiters
         read_uncommitted, read_committed, read_all = waiters.fetches
+
+        # With followers, only they may read the new records yet.
         if self.followers is not None:
             self._uncommitted_bytes += byte_count
             self.log.invalidate_reads()
@@ -581,9 +615,12 @@ class Partition:
                 waiter.appended(byte_count)
             self.recheck_high_watermark()
             return
+
         if self.flush_messages and log_end_offset - self.log.recovery_point >= self.flush_messages:
             self._uncommitted_bytes += byte_count
             return  # The task that waits for the records flushes them.
+
+        # An only replica commits the records at once.
         self.set_high_watermark(log_end_offset)
         if waiters.parked:
             waiters.unpark()
@@ -617,6 +654,7 @@ class Partition:
         producer = self.log.producers.entries.get(batch.producer_id)
         if producer is not None and only_unknown:
             return
+
         last_sequence = None
         if producer is not None and producer.epoch == batch.producer_epoch and producer.batches:
             last_sequence = producer.batches[-1].last_sequence
@@ -677,6 +715,7 @@ class Partition:
                 raise
             if self.faults.write_failed:
                 self.faults.record_write_success()
+
         committed = min(high_watermark, log.log_end_offset)
         if committed > self.high_watermark:
             self.set_high_watermark(committed)
@@ -761,6 +800,7 @@ class Partition:
             diverging = diverging_epoch(log, offset, last_fetched_epoch)
             if diverging is not None:
                 return PartitionRead(b"", high_watermark, high_watermark, log_start, diverging)
+
         stable = self.last_stable_offset
         if isolation == READ_UNCOMMITTED:
             upto = high_watermark
@@ -770,6 +810,7 @@ class Partition:
             upto = log.log_end_offset
         if max_bytes <= 0 and not min_one:
             upto = offset  # Only check that the offset is in range.
+
         try:
             records = log.read_or_slice(offset, max_bytes, upto, min_one, max_in_memory)
             # An empty batch is only a header, so the size rules out most reads.
@@ -783,6 +824,7 @@ class Partition:
             # Clients retry the error that this raises, unlike CORRUPT_MESSAGE.
             self.options.damaged.check_readable(self, offset)
             raise
+
         if isinstance(records, FileSlice):
             records.report_failure = partial(self.faults.record_read_failure, offset=offset)
         return _new_tuple(PartitionRead, (records, high_watermark, stable, log_start, None, aborted))

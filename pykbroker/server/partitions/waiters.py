@@ -1,16 +1,69 @@
-"""The tasks and fetches that wait for a partition, and the order in which they are woken."""
+"""The tasks and fetches that wait for a partition, and the order in which they are woken.
+
+One append can end the wait of thousands of fetches. Trio runs all ready tasks before it polls the sockets again, so waking
+them together would stop the broker for everyone else. A woken fetch therefore needs one of the broker's MAX_RUNNING_FETCHES
+*turns* before it reads, and queues if none is free (`FetchWakeupQueue`). Parked tasks likewise wake each other in a chain.
+
+Each waiting fetch has a `FetchWaiter`, which is registered with its partitions and counts down the bytes that are missing:
+
+    state       means                                          leaves it by
+    WAITING     it waits for bytes or for a change             `wake` -> QUEUED
+    QUEUED      it was woken, and waits for a turn             `resume` -> RUNNING
+    RUNNING     it has a turn, and the fetch reads again       `rearm` -> WAITING, if there is still too little
+    SUSPENDED   its fetch has responded, but it is still       `reuse` -> WAITING
+                registered
+    CLOSED      it is registered nowhere
+
+`suspend` and `close` end a wait in any state.
+
+Invariants:
+
+1. Exactly the RUNNING waiters hold turns, and leaving that state passes the turn on (`_end_turn`). A fetch must therefore
+   not wait for a disk in that state, and a waiter that is never closed loses a turn permanently.
+2. A waiter may count too many bytes, because the fetch has a limit per partition, but never too few. A needless wakeup
+   costs one read, and a missed one would cost the whole `max_wait_ms`.
+3. `wake` does nothing to a waiter that is QUEUED or RUNNING, because its fetch is about to read. So the caller of `rearm`
+   must check afterwards whether a partition has changed since it was read.
+
+Suspension. A consumer without a fetch session lists all of its partitions in every request. Registering a waiter with
+1,000 partitions, and removing it again, costs more than responding from the cache. So the waiter stays registered between
+two requests of one connection. That has a price, because every append still visits it. The waiter counts these useless
+visits, and closes itself after more of them than it has partitions, when they have cost as much as registering again
+would. A change of a partition's role closes it too, because the partition may have been deleted.
+
+Example: 100 consumers wait for one byte of a partition, and a producer appends a batch. 16 waiters become RUNNING, and 84
+stay QUEUED. Each fetch that has responded suspends its waiter, which makes the next one RUNNING. One of the consumers
+reads three partitions, and then pauses. The fourth append to any of them closes its waiter, and its next fetch registers
+a new one.
+"""
 
 from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Collection
-from typing import Protocol
+from enum import Enum, auto
+from typing import Final, Protocol
 
 import trio
 
 UNPARK_BATCH_SIZE = 50
 MAX_RUNNING_FETCHES = 16
-WAITING, QUEUED, RUNNING, SUSPENDED, CLOSED = range(5)
+
+
+class WaiterState(Enum):
+    WAITING = auto()
+    QUEUED = auto()
+    RUNNING = auto()
+    SUSPENDED = auto()
+    CLOSED = auto()
+
+
+# A global is faster to load than a member of an enum.
+WAITING: Final = WaiterState.WAITING
+QUEUED: Final = WaiterState.QUEUED
+RUNNING: Final = WaiterState.RUNNING
+SUSPENDED: Final = WaiterState.SUSPENDED
+CLOSED: Final = WaiterState.CLOSED
 
 
 class PartitionWaiters:
@@ -66,12 +119,7 @@ class HasWaiters(Protocol):
 
 
 class FetchWakeupQueue:
-    """Limits how many woken fetches of a broker read at a time, and queues the others.
-
-    One append can end the wait of thousands of fetches, and Trio runs all ready tasks before it polls the sockets
-    again. So each fetch that has finished reading wakes the next one, which runs in the next iteration of the event
-    loop.
-    """
+    """Limits how many woken fetches of a broker read at a time, and queues the others in the order of their wakeups."""
 
     def __init__(self) -> None:
         self._running = 0
@@ -96,13 +144,8 @@ class FetchWakeupQueue:
 class FetchWaiter:
     """A fetch that waits for `missing_bytes` more bytes on any of its partitions.
 
-    Appends count down the missing bytes. They may count too many, because the fetch has a limit per partition, but
-    never too few. A woken fetch reads again and waits once more if it still has too little. Always call `close`, or the
-    partitions keep the waiter. Its turn ends `wait`, or calls `on_resume` if that is set.
-
-    Registering with a thousand partitions costs more than a cached fetch, which has no session to watch them. So its waiter
-    can stay registered for the connection's next fetch (`suspend`, `reuse`). It closes itself once its useless wakeups have
-    cost as much as that saves, or when a partition changes its role.
+    Always call `close` or `suspend`, or the partitions keep the waiter. Its turn ends `wait`, or calls `on_resume` if that
+    is set.
     """
 
     __slots__ = (
@@ -128,7 +171,7 @@ class FetchWaiter:
         self.on_resume = on_resume
         self._event: trio.Event | None = None
         self._wakeup_queue = wakeup_queue
-        self._state = WAITING
+        self._state: WaiterState = WAITING
         self._missing_bytes = missing_bytes
         self._partitions = set(partitions)
         self._spare_wakeups = 0
@@ -139,7 +182,7 @@ class FetchWaiter:
 
     def add(self, partition: HasWaiters) -> None:
         """Wait for one more partition, unless this waiter is closed."""
-        if self._state != CLOSED:
+        if self._state is not CLOSED:
             self._partitions.add(partition)
             partition.waiters.fetches[self._isolation][self] = None
 
@@ -151,18 +194,18 @@ class FetchWaiter:
 
     def wake(self) -> None:
         """Make the fetch read again, because there is enough data or the partition has changed."""
-        if self._state == WAITING:
+        if self._state is WAITING:
             self._state = QUEUED
             if self._wakeup_queue.wake(self):
                 self.resume()
-        elif self._state == SUSPENDED:
+        elif self._state is SUSPENDED:
             self._spare_wakeups -= 1
             if self._spare_wakeups < 0:
                 self.close_if_suspended()
 
     def resume(self) -> bool:
         """Give this fetch its turn. Return False if it has been closed."""
-        if self._state != QUEUED:
+        if self._state is not QUEUED:
             return False
         self._state = RUNNING
         if self.on_resume is not None:
@@ -171,8 +214,8 @@ class FetchWaiter:
             self._event.set()
         return True
 
-    def _end_turn(self, state: int) -> None:
-        was_running = self._state == RUNNING
+    def _end_turn(self, state: WaiterState) -> None:
+        was_running = self._state is RUNNING
         self._state = state
         if was_running:
             self._wakeup_queue.release()
@@ -187,7 +230,7 @@ class FetchWaiter:
         self._missing_bytes = missing_bytes
 
     async def wait(self) -> None:
-        if self._state == RUNNING:
+        if self._state is RUNNING:
             await trio.lowlevel.checkpoint()
         else:
             self._event = trio.Event()
@@ -210,7 +253,7 @@ class FetchWaiter:
         on_resume: Callable[[], None] | None,
     ) -> bool:
         """Wait again if this waiter is suspended on these partitions. Otherwise close it and return False."""
-        if self._state != SUSPENDED or isolation != self._isolation or partitions != self._partitions:
+        if self._state is not SUSPENDED or isolation != self._isolation or partitions != self._partitions:
             self.close_if_suspended()
             return False
         self._state = WAITING
@@ -224,7 +267,7 @@ class FetchWaiter:
         self.close_if_suspended()
 
     def close_if_suspended(self) -> None:
-        if self._state == SUSPENDED:
+        if self._state is SUSPENDED:
             self.close()
 
     def close(self) -> None:

@@ -2,16 +2,35 @@
 
 A follower learns the high watermark one fetch later than consumers do. That suffices as long as a new leader has enough
 in-sync replicas to work out the rest. Below `min.insync.replicas` it cannot, and would hide records that consumers have
-already read. So a broker that stops makes sure that each replica which may lead next knows the final value:
+already read. So a broker that stops makes sure that each replica which may lead next knows the final value. Each partition
+passes through these states:
 
-1. As a leader, it rejects clients, which freezes the high watermark, and waits until its in-sync followers have it.
-2. As a follower, it takes no more records, and fetches until the leader has committed those that it has.
-3. It stops fetching the partition, because a leader waits for every follower that keeps up, even outside the ISR. One more
-   fetch in the next leader epoch would block writes with `acks=all` for `replica.lag.time.max.ms`.
-4. It sends ControlledShutdown, and the controller removes it from the leadership and the ISR.
+1. *Suspended.* As a leader, the broker rejects clients, which freezes the high watermark, and waits until its in-sync
+   followers have it.
+2. *Draining.* As a follower, it takes no more records, and fetches until the leader has committed those that it has.
+3. *Released.* It stops fetching the partition, because a leader waits for every follower that keeps up, even outside the
+   ISR. One more fetch in the next leader epoch would block writes with `acks=all` for `replica.lag.time.max.ms`.
+4. *Handed over.* It sends ControlledShutdown, and the controller removes it from the leadership and the ISR.
 
-Writes wait from the first step to the last. So a broker with many partitions takes these steps for one batch at a time
-(controller/batches.py), if the controller supports that. It ends with a request for all partitions, as in Kafka.
+Writes wait from the first state to the last. So a broker with many partitions takes these steps for one batch at a time
+(controller/batches.py), if the controller supports that.
+
+Invariants:
+
+1. A partition never returns to an earlier state, and a broker whose handover fails still stops. The controller then elects
+   new leaders when the broker's session ends.
+2. The last request is for all partitions, as in Kafka, and is safe to repeat. Batches only shorten the waits. So one that
+   fails or is slow ends the batches, and nothing is retried until the last request.
+3. Every wait has a limit, because a peer may be down or stopping too: EXCHANGE_TIMEOUT_S for the high watermarks,
+   BATCH_TIMEOUT_S for a batch's request, MAX_BATCHING_S for beginning further batches, and SHUTDOWN_TIMEOUT_S for
+   everything, of which the last request gets at least half.
+4. A partition whose ISR is only this broker is in no batch. No other replica could take over, so it serves until the end.
+
+Example: a broker with thousands of replicas stops, and one of its followers hangs. The first batch is suspended, while
+the other partitions still serve. That follower does not fetch the final high watermarks, so the exchange times out after
+0.5 s. Each further batch would repeat that wait, so the broker suspends all partitions, waits another 0.5 s, and sends
+one request for all of them. If the controller has changed meanwhile, the broker repeats the request up to MAX_RETRIES
+times.
 
 Kafka counterpart: KafkaServer.controlledShutdown.
 """
@@ -74,10 +93,12 @@ class Handover:
         """Hand all partitions over, or raise the ApiError or OSError of the last attempt."""
         deadline = trio.current_time() + SHUTDOWN_TIMEOUT_S
         was_store_connected = self._is_store_connected()
+
         replicated = [each for each in self._replicas if len(each.replicas) > 1]
         if needs_batches(replicated):
             logger.info("Shutting down: handing over %d partitions", len(replicated))
         await change_in_batches(replicated, self._hand_over_batch, MAX_BATCHING_S)
+
         await self.release_all()
         with trio.move_on_at(max(deadline, trio.current_time() + SHUTDOWN_TIMEOUT_S / 2)):
             await self._request_with_retries(was_store_connected)
@@ -85,7 +106,7 @@ class Handover:
         raise TimeoutError(f"the controller has not finished within {SHUTDOWN_TIMEOUT_S:g} s")
 
     async def release_all(self) -> None:
-        """Take steps 1 to 3 for all partitions, including those that this broker gets from now on."""
+        """Suspend, drain and release all partitions, including those that this broker gets from now on."""
         self._replicas.suspend_all()
         await self._release(list(self._replicas))
         self._fetchers.stop()
@@ -96,13 +117,16 @@ class Handover:
         controller = image.brokers.get(image.controller_id)
         if controller is None or not controller.accepts_shutdown_batches:
             return False
+
         # The only ISR member usually stays in the ISR, so it must fetch if another replica joins and is elected.
         partitions = [each for each in partitions if not _is_only_isr_member(each)]
         if not partitions:
             return True
+
         self._replicas.suspend(partitions)
         if not await self._release(partitions):
             return False
+
         try:
             with trio.move_on_after(BATCH_TIMEOUT_S):
                 remaining = await self._request([(each.topic, each.index) for each in partitions])
@@ -150,6 +174,7 @@ class Handover:
                 logger.info(
                     "Controlled shutdown failed with controller %d; retrying: %s", controller_id, error
                 )
+
             # The first retry is immediate, because a new connection may be all that it needs.
             with trio.move_on_after(retries * RETRY_S):
                 while self._metadata.image.controller_id == controller_id:

@@ -59,7 +59,8 @@ BUGS = (
             Edit(
                 "pykbroker/log/log.py",
                 (
-                    "        segment.append([prefix, *tail], size, last_offset, max_timestamp)\n"
+                    "        segment.append([prefix, *tail], size, last_offset, max_timestamp)\n\n"
+                    "        # The batch is stored, so the state may change now (invariant 6).\n"
                     "        if has_producer:\n"
                     "            self.producers.update(header, base_offset, records, now_ms)\n"
                 ),

@@ -30,7 +30,11 @@ BUGS = (
                 "for partition in partitions:\n            partition.waiters.fetches[isolation][self]",
                 "for partition in sorted(partitions, key=str)[:1]:\n            partition.waiters.fetches[isolation][self]",
             ),
-            Edit(WAITERS, "if self._state != CLOSED:", "if self._state != CLOSED and not self._partitions:"),
+            Edit(
+                WAITERS,
+                "if self._state is not CLOSED:",
+                "if self._state is not CLOSED and not self._partitions:",
+            ),
         ),
     ),
     Bug(

@@ -342,8 +342,8 @@ BUGS = (
         edits=(
             Edit(
                 "pykbroker/server/partitions/partition.py",
-                "read_all = waiters.fetches\n        if self.followers is not None:",
-                "read_all = (), (), waiters.fetches[2]\n        if self.followers is not None:",
+                "read_all = waiters.fetches\n\n        # With followers",
+                "read_all = (), (), waiters.fetches[2]\n\n        # With followers",
             ),
         ),
     ),
