@@ -196,7 +196,7 @@ class Database:
             if on_open is not None:
                 on_open(database)
             if not is_member:
-                database.storage.mark_provisional()
+                database.storage.forget_membership()
                 database.close_stale_sessions()
         except BaseException:
             database.storage.close()

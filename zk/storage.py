@@ -53,6 +53,7 @@ RESERVE_NAME = ".reserve"
 RESERVE_STEP_BYTES = 32 * 1024
 TEMPORARY_SNAPSHOT_NAME = ".snapshot"
 MEMBER_NAME = "memberSince"  # Marks a full member of an ensemble (zk/ensemble/replica.py).
+MEMBERSHIP_NAME = "membership"  # The voter set in which it became one.
 _EXPECTED_NAMES = frozenset(
     (
         LOCK_NAME,
@@ -211,7 +212,7 @@ class Storage:
             has_peers = not is_standalone and (self.is_member or "acceptedEpoch" in names)
             if snapshot is None and not logs and not has_peers:
                 raise self._corrupt(f"no snapshot can be read ({bad[0]}), and no log replaces it")
-            self.mark_provisional()
+            self.forget_membership()
         return Recovery(snapshot.zxid if snapshot else 0, replayed, truncated_bytes, tuple(bad))
 
     def _load_snapshot(
@@ -326,13 +327,21 @@ class Storage:
             self._log.truncate(end)
 
     def mark_provisional(self) -> None:
-        """Make this server provisional, because its log may differ from what it acknowledged. Raise OSError.
-
-        This also applies to a server that continues standalone, which assigns zxids that the ensemble uses too.
-        """
+        """Make this server provisional, because its log may differ from what it acknowledged. Raise OSError."""
         if self.is_member:
             self.is_member = False
             self._files.unlink(f"{self._data}/{MEMBER_NAME}")
+            self._files.sync_directory(self._data)
+
+    def forget_membership(self) -> None:
+        """Make this server provisional, and a voter without data for a change of the voters. Raise OSError.
+
+        This also applies to a server that continues standalone, which assigns zxids that the ensemble uses too. It does not
+        apply after a torn write, because any power cut during a change could then block the quorum.
+        """
+        self.mark_provisional()
+        if any(name == MEMBERSHIP_NAME for name, _ in self._files.listdir(self._data)):
+            self._files.unlink(f"{self._data}/{MEMBERSHIP_NAME}")
             self._files.sync_directory(self._data)
 
     # -- appending

@@ -34,7 +34,7 @@ from zk.ensemble.directory_id import DirectoryId
 from zk.ensemble.replica import Replica
 from zk.errors import CorruptStore
 from zk.operations import Create
-from zk.storage import MEMBER_NAME
+from zk.storage import MEMBER_NAME, MEMBERSHIP_NAME
 
 Scenario = Callable[[FlushOmittingDisk], None]
 SCENARIOS: list[Scenario] = []
@@ -302,6 +302,14 @@ def voter_keeps_its_identity(disk: FlushOmittingDisk) -> None:
     disk.atomic_write(f"/zk/version-2/{MEMBER_NAME}", b"")
     open_database(disk, is_member=True).storage.mark_provisional()
     assert not disk.after_crash().exists(f"/zk/version-2/{MEMBER_NAME}")
+
+
+@scenario
+def voter_forgets_its_membership(disk: FlushOmittingDisk) -> None:
+    storage = open_database(disk, is_member=True).storage
+    disk.atomic_write(f"/zk/version-2/{MEMBERSHIP_NAME}", b"")
+    storage.forget_membership()
+    assert not disk.after_crash().exists(f"/zk/version-2/{MEMBERSHIP_NAME}")
 
 
 @scenario

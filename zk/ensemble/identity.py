@@ -9,7 +9,7 @@ A voter is a node ID together with a directory ID, whichever form the settings h
 
 1. Both servers have the same cluster ID and the same voters. Where the settings give only addresses, a voter is the node
    that responds at its address, or the one that the recorded voter set (voter_set.py) has in its place.
-2. A change of the settings removes fewer than a majority of the recorded voters.
+2. A change of the voters keeps more than half of them, with their data (change_rules.py).
 3. A full member that has missed the replacement of a directory, its own or its peer's, has lost what it acknowledged. Its
    peer rejects it, and it connects again as a provisional voter (quorum.py).
 """
@@ -18,12 +18,12 @@ from __future__ import annotations
 
 import json
 import logging
-from collections.abc import Callable, Collection
+from collections.abc import Callable
 from typing import NamedTuple
 
+from zk.ensemble.change_rules import RECOVER, TAKE_BACK, NodeIds, find_unsafe_change, format_ids
 from zk.ensemble.packets import ProtocolError
 from zk.ensemble.peer_log import RateLimitedLog
-from zk.ensemble.quorum import is_majority
 from zk.ensemble.voter_set import VoterKey, VoterSet, optional_text
 
 logger = logging.getLogger(__name__)
@@ -42,27 +42,33 @@ class PeerIdentity(NamedTuple):
         is_member: It is a full member, and not provisional.
         recorded: The voter set in its metadata. Peers receive it without the addresses.
         addresses: The addresses of all voters in its settings, by position. Peers do not receive them.
-        was_member: It is a full member, or was one until its settings changed. Peers do not receive this.
+        member_of: The voters among which it was last admitted, or () if it has no data. Releases before 1.8.0 send none.
     """
 
     server_id: int
     node_id: int
-    voters: tuple[int | None, ...]
+    voters: NodeIds
     cluster_id: str | None
     directory_id: str | None = None
     address: str | None = None
     is_member: bool = False
     recorded: VoterSet | None = None
     addresses: tuple[str, ...] = ()
-    was_member: bool = False
+    member_of: NodeIds | None = None
 
     @property
     def key(self) -> VoterKey:
         return VoterKey(self.node_id, self.directory_id, self.address)
 
+    @property
+    def is_between_lists(self) -> bool:
+        """Whether it has the record of the voters that it runs, but was last admitted with others."""
+        has_record = self.recorded is not None and self.recorded.node_ids == self.voters
+        return has_record and self.member_of not in (None, (), self.voters)
+
     def encode(self) -> str:
         fields = self._asdict()
-        del fields["addresses"], fields["was_member"]
+        del fields["addresses"]
         if self.recorded is not None:
             fields["recorded"] = [[each[:2] for each in self.recorded.voters], self.recorded.zxid]
         return json.dumps(fields, separators=(",", ":"))
@@ -76,7 +82,8 @@ class PeerIdentity(NamedTuple):
         """
         try:
             fields = json.loads(text)
-            voters = tuple(None if each is None else int(each) for each in fields["voters"])
+            voters = parse_ids(fields["voters"])
+            member_of = fields.get("member_of")
             recorded = None
             if fields.get("recorded") is not None:
                 keys, zxid = fields["recorded"]
@@ -93,9 +100,15 @@ class PeerIdentity(NamedTuple):
                 optional_text(fields.get("address")),
                 bool(fields.get("is_member")),
                 recorded,
+                member_of=None if member_of is None else parse_ids(member_of),
             )
         except (ValueError, TypeError, KeyError, OverflowError, RecursionError):
             raise ProtocolError("it sent a malformed identity") from None
+
+
+def parse_ids(decoded: list[int | None]) -> NodeIds:
+    """Convert a JSON array of node IDs, or raise ValueError, TypeError or OverflowError."""
+    return tuple(None if each is None else int(each) for each in decoded)
 
 
 class IdentityMismatch(ProtocolError):
@@ -153,22 +166,8 @@ def _has_position(own: PeerIdentity, peer: PeerIdentity, server_id: int) -> bool
     return peer.node_id == recorded.node_id or (peer.address is not None and peer.address == recorded.address)
 
 
-def _describe(voters: tuple[int | None, ...]) -> str:
-    return f"{len(voters)} voters" if None in voters else f"the voters {','.join(map(str, voters))}"
-
-
-def find_unsafe_change(own: PeerIdentity, node_ids: Collection[int]) -> str | None:
-    """Return why the voters in the settings, of which `node_ids` are some, cannot replace the recorded ones."""
-    if own.recorded is None or not own.was_member:
-        return None
-    recorded = [each.node_id for each in own.recorded.voters]
-    removed = len(recorded) - (len(own.voters) - len({*node_ids} - {*recorded}))
-    if not is_majority(removed, len(recorded)):
-        return None
-    return (
-        f"the settings remove {removed} of the {len(recorded)} voters ({','.join(map(str, recorded))}), which could lose"
-        " metadata (INCONSISTENT_VOTER_SET); remove fewer than a majority of the voters at a time"
-    )
+def _describe(voters: NodeIds) -> str:
+    return f"{len(voters)} voters" if None in voters else f"the voters {format_ids(voters)}"
 
 
 def is_outdated(voter: PeerIdentity, witness: PeerIdentity) -> bool:
@@ -199,7 +198,7 @@ class PeerVerifier:
         self.rejected: set[int] = set()
         self._own = own
         self._on_outdated = on_outdated
-        self._node_ids: dict[int, int] = {}  # of the peers so far, by server ID
+        self._peers: dict[int, PeerIdentity] = {}  # the latest matching identity of each server ID
         self._dialed: dict[int, VoterKey] = {}  # who last responded at the address of each server ID
         self._log = RateLimitedLog(logger)
 
@@ -253,5 +252,16 @@ class PeerVerifier:
                 " (INVALID_VOTER_KEY); it can join as a provisional voter"
             )
         if 1 <= peer.server_id <= len(own.voters):
-            self._node_ids[peer.server_id] = peer.node_id
-        return find_unsafe_change(own, self._node_ids.values())
+            self._peers[peer.server_id] = peer
+        known = self._peers | {own.server_id: own}
+        if None not in own.voters:
+            reason = find_unsafe_change(own.voters, {each.node_id: each.member_of for each in known.values()})
+        elif own.recorded is not None and own.member_of:
+            # The settings give only addresses, so compare the nodes that have connected with the recorded ones.
+            positions = range(1, len(own.voters) + 1)
+            voters = tuple(known[each].node_id if each in known else None for each in positions)
+            reason = find_unsafe_change(voters, {own.node_id: own.recorded.node_ids})
+        else:
+            return None
+        is_recorded = any(each.is_between_lists for each in known.values())
+        return reason and f"{reason}. {RECOVER if is_recorded else TAKE_BACK}"

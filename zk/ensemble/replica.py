@@ -29,13 +29,14 @@ from zlib import adler32
 from zk import snapshot as snapshots
 from zk import txnlog
 from zk.database import SNAPSHOT_EVERY, Database
+from zk.ensemble.change_rules import is_full_member
 from zk.ensemble.digest import DigestedNodes
 from zk.ensemble.directory_id import DirectoryId
 from zk.ensemble.packets import ProtocolError
 from zk.errors import CorruptStore
 from zk.files import FileLock, Files
 from zk.jute import LONG, pack_string
-from zk.storage import DATA_NAME, MEMBER_NAME, files_by_zxid
+from zk.storage import DATA_NAME, MEMBER_NAME, MEMBERSHIP_NAME, files_by_zxid
 from zk.transactions import Txn, encode
 
 # The transactions that stay in memory for reconnecting followers. A follower that lags further gets a snapshot.
@@ -44,7 +45,6 @@ CACHED_BYTES = 16 * 1024 * 1024
 PROBE_BYTES = 64 * 1024  # A disk counts as writable again when it accepts a file of this size.
 ACCEPTED_EPOCH_FILE = "acceptedEpoch"
 CURRENT_EPOCH_FILE = "currentEpoch"
-MEMBERSHIP_FILE = "membership"
 COMMITTED_FILE = "committedZxid"
 QUARANTINE_PREFIX = "cut.snapshot."
 
@@ -69,7 +69,7 @@ class Replica:
         directory_id: The ID of the directory, if the server has one. A server whose directory is a copy is provisional.
 
     Attributes:
-        stored_membership: The description with which the server last became a member, if it is one and recorded it.
+        stored_membership: The description with which the directory last became a member, if it has one.
         is_copy: The directory was restored from a backup or copied since the server last ran.
         committed_zxid: The last transaction that this server knows to be committed, or 0.
         has_foreign_history: Its zxids may stand for other committed transactions than the leader's do.
@@ -111,14 +111,29 @@ class Replica:
             self.has_foreign_history = False  # unless it has been in an ensemble.
         self.committed_zxid = self._recorded_commit = self._read_commit()
         self.needs_snapshot = self.has_lost_commits = False
-        is_member = self.database.storage.is_member
         self.stored_membership: str | None = None
-        if is_member:
-            with suppress(FileNotFoundError):
-                self.stored_membership = files.read(self._path(MEMBERSHIP_FILE)).decode(errors="replace")
-        is_member = is_member and self.stored_membership in (None, membership, earlier_membership)
+        with suppress(FileNotFoundError):
+            self.stored_membership = files.read(self._path(MEMBERSHIP_NAME)).decode(errors="replace")
         self.is_copy = directory_id is not None and directory_id.is_copy
-        self.is_provisional = membership is not None and (self.is_copy or not is_member)
+        self._is_outdated = self.is_copy
+        # Earlier releases recorded the membership in another form, or not at all.
+        is_earlier_form = self.stored_membership in (None, earlier_membership)
+        self._update_provisional(membership if is_earlier_form else self.stored_membership)
+
+    @property
+    def admitted_membership(self) -> str | None:
+        """The description with which this server last became a member, unless it has lost more than a torn write since."""
+        return None if self._is_outdated else self.stored_membership
+
+    def switch_membership(self, membership: str) -> None:
+        """Take part in another voter set from now on. No term may be running."""
+        self._membership = membership
+        self._update_provisional(self.stored_membership)
+
+    def _update_provisional(self, member_of: str | None) -> None:
+        is_intact = self.database.storage.is_member and not self._is_outdated
+        is_member = is_intact and is_full_member(member_of, self._membership)
+        self.is_provisional = self._membership is not None and not is_member
 
     @property
     def directory_id(self) -> str | None:
@@ -226,13 +241,15 @@ class Replica:
         self.current_epoch = epoch
         self.needs_snapshot = False
         self.has_foreign_history = False
-        if not self.is_provisional:  # Earlier releases did not record the membership.
+        # Earlier releases did not record the membership.
+        if not self.is_provisional and self._membership != self.stored_membership:
             with suppress(OSError):
                 self._record_membership()
 
     def mark_outdated(self) -> None:
         """Become provisional under a new directory ID. The disk records this before it takes anything from a leader."""
         self.is_provisional = True
+        self._is_outdated = True
         if self._directory_id is not None:
             self._directory_id.replace()
 
@@ -241,7 +258,8 @@ class Replica:
         directory_id = self._directory_id
         if directory_id is not None and not directory_id.is_recorded:
             if directory_id.is_replaced:
-                self.database.storage.mark_provisional()
+                self.database.storage.forget_membership()
+                self.stored_membership = None
             with suppress(OSError):
                 directory_id.record()
 
@@ -254,10 +272,10 @@ class Replica:
         self.database.storage.is_member = True
 
     def _record_membership(self) -> None:
-        if self._membership not in (None, self.stored_membership):
-            assert self._membership is not None
-            self._replace(MEMBERSHIP_FILE, self._membership.encode())
+        if self._membership is not None:
+            self._replace(MEMBERSHIP_NAME, self._membership.encode())
             self.stored_membership = self._membership
+            self._is_outdated = False
 
     def check_writable(self) -> None:
         """Raise OSError unless the disk accepts writes again. Reopen the database if a failure has left it closed."""

@@ -35,6 +35,10 @@ class VoterSet(NamedTuple):
     voters: tuple[VoterKey, ...]
     zxid: int = 0
 
+    @property
+    def node_ids(self) -> tuple[int, ...]:
+        return tuple(each.node_id for each in self.voters)
+
     def excludes(self, node_id: int, directory_id: str | None) -> bool:
         """Return whether a node is certainly not among the voters, or is there with another directory."""
         return not any(

@@ -38,7 +38,14 @@ from pykbroker.server.cluster.quorum_status import (
 )
 from pykbroker.server.cluster.recovery_progress import start_after_restore
 from pykbroker.server.cluster.voter_clocks import latest_voter_time_ms
-from pykbroker.server.cluster.voter_membership import Membership, check_change
+from pykbroker.server.cluster.voter_membership import (
+    Membership,
+    check_start,
+    ids_of,
+    member_of,
+    recorded_voters,
+)
+from zk.ensemble.change_rules import required_voters
 from zk.ensemble.config import EnsembleConfig, ServerAddress, Timeouts
 from zk.ensemble.directory_id import DirectoryId
 from zk.ensemble.identity import PeerIdentity
@@ -97,14 +104,11 @@ class QuorumVoter:
         self._network = network
         self._world = world
         self._expected_cluster_id = cluster_id
-        node_ids = tuple(each.id for each in plan.voters)
-        self._addresses = tuple(each.address for each in plan.voters)
-        self._membership = Membership(
-            config.integer("broker.id"), node_ids, self._addresses if None in node_ids else ()
-        )
+        node_id = config.integer("broker.id")
+        self._membership = Membership.among(node_id, plan.voters)
         self.replica = self._open_replica(directory)
         try:
-            check_change(self.replica.stored_membership, self._membership, directory)
+            check_start(node_id, plan.voters, self.replica)
             check_configured_cluster_id(config, committed_cluster_id(self.replica.database.tree), directory)
         except StartError:
             self.replica.database.storage.close()
@@ -115,14 +119,23 @@ class QuorumVoter:
                 " majority until all voters are up",
                 directory,
             )
+        voters = plan.voters
+        server_id = plan.server_id
+        recorded = recorded_voters(self.replica, voters)
+        if required_voters(node_id, member_of(self.replica), ids_of(recorded), running=()):
+            voters = recorded
+            server_id = ids_of(voters).index(node_id) + 1
+            self._membership = Membership.among(node_id, voters)
+            self.replica.switch_membership(self._membership.encode())
+        self._addresses = tuple(each.address for each in voters)
         servers = {
-            server_id: ServerAddress(
+            position: ServerAddress(
                 voter.host,
                 voter.port,
                 voter.port,
                 f"voter {voter}" if voter.id is None else f"node {voter.id}",
             )
-            for server_id, voter in enumerate(plan.voters, 1)
+            for position, voter in enumerate(voters, 1)
         }
         tick_ms = max(int(plan.settings["zookeeper.session.timeout.ms"]) // TICKS_PER_SESSION, 1)
         limits = Limits(
@@ -131,7 +144,7 @@ class QuorumVoter:
             max_operations=MAX_OPERATIONS,
             extra_commands=status_command(lambda: self.status(trio.current_time())),
         )
-        self._ensemble = EnsembleConfig(plan.server_id, servers, TIMEOUTS, limits)
+        self._ensemble = EnsembleConfig(server_id, servers, TIMEOUTS, limits)
 
     def _open_replica(self, directory: str) -> Replica:
         try:
@@ -167,7 +180,7 @@ class QuorumVoter:
             is_member=not replica.is_provisional,
             recorded=read_voter_set(replica.database.tree),
             addresses=self._addresses,
-            was_member=replica.stored_membership is not None,
+            member_of=member_of(replica),
         )
 
     def status(self, now: float | None = None) -> QuorumStatus:

@@ -172,6 +172,21 @@ async def test_smaller_voter_set_waits_for_the_only_voter_that_has_a_committed_c
     assert await nodes.brokers[1].store.exists("/committed")
 
 
+@on_voting_cluster()
+async def test_voters_that_missed_their_admission_form_no_second_quorum(nodes: VotingCluster) -> None:
+    path = "/data/zk/version-2/membership"
+    await nodes.wait_until(lambda: all(nodes.host(each).disk.exists(path) for each in IDS))
+    previous = {each: nodes.host(each).disk.read(path) for each in (0, 1)}
+    await change_voters(nodes, 0, 1, 2, 3, 4)
+    for node, membership in previous.items():
+        nodes.kill(node)
+        nodes.host(node).disk.atomic_write(path, membership)
+        nodes.node_overrides[node] = voter_settings(*IDS)
+    await nodes.start(0, 1)
+    await trio.sleep(10)
+    assert [nodes.voter(each).status().state for each in range(5)].count("leader") == 1
+
+
 @pytest.mark.parametrize(
     ("ids", "message"), [((0, 3, 4), "remove 2 of the 3 voters"), ((0,), "one of several voters")]
 )

@@ -274,7 +274,7 @@ MUTANTS = (
         "stays-a-member-after-the-voters-change",
         "A server counts as a full member of a changed voter set, whose majorities can lack committed transactions.",
         REPLICA,
-        "        is_member = is_member and self.stored_membership in (None, membership, earlier_membership)\n",
+        " and is_full_member(member_of, self._membership)",
         "",
     ),
     Bug(
@@ -410,8 +410,8 @@ MUTANTS = (
         "counts-a-restored-directory",
         "A server that was restored from a backup forms a quorum with one that was down.",
         REPLICA,
-        "(self.is_copy or not is_member)",
-        "not is_member",
+        "self._is_outdated = self.is_copy",
+        "self._is_outdated = False",
     ),
     mutant(
         "counts-a-replaced-directory",

@@ -1,0 +1,100 @@
+"""The three rules that keep a change of the voters from losing a commit, or from forming two quorums.
+
+A voter *runs* one list of voters at a time, and talks only to voters that run the same (identity.py). It remembers the list
+in which it was last *admitted* as a full member (quorum.py), its `member_of`. Its log has a *recorded* list, which a leader
+writes when all voters follow it, and before it admits any of them (voter_set.py). A list is a tuple of node IDs by position.
+An ID is None where the settings give only an address.
+
+A voter may switch to another list at any time between two terms, and may go back, as long as these rules hold:
+
+1. A voter is provisional in any list but the one in which it was admitted. A new list therefore needs all of its voters.
+2. Once its log has the record of another list, a voter runs that list until it is admitted, whatever its settings say. No
+   voter is admitted before all have the record, so the previous list has ended by then. Otherwise voters that missed their
+   admission could return to the previous list, and form a second quorum.
+3. More than half of the previous voters remain, with their data. So all voters of the new list overlap every majority of the
+   previous one, and have its last commit. Half would not do, because each half could form a quorum with a list of its own.
+   An emptied voter does not count, because it may have been the only remaining one with a commit.
+
+Example: 1,2,3 becomes 1,2,4. The nodes 1 and 2 switch, which leaves node 3 without a majority. If node 4 does not come, they
+go back and are full members again. If it comes, all three accept a new epoch and log the record. From then on, 1 and 2
+cannot go back. Once all have acknowledged the record, each is admitted, and any two are a quorum.
+
+A voter without data has promised nothing, so rule 2 does not bind it. A list of addresses cannot be compared with the
+record, so its voters run what their settings say, and are safe only if an interrupted change is completed.
+
+Do not change a rule without running the model with five nodes (docs/development/simulation.md). More lenient rules
+can pass with four nodes, and lose commits with five.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+
+from zk.ensemble.quorum import is_majority
+
+NodeIds = tuple[int | None, ...]
+
+# What an operator can do if rule 3 rejects a change, before and after a voter has recorded it.
+TAKE_BACK = (
+    "Restore the previous list, with an empty node in place of a dead one, and then change fewer voters. If that list is"
+    " outdated, delete that node's metadata directory instead"
+)
+RECOVER = (
+    "The change is recorded, and cannot be taken back. Stop all voters, and on the one with the latest metadata run"
+    " `pykbroker recover --config FILE` with only that node in controller.quorum.voters (`pykbroker manual quorum`)"
+)
+
+
+def is_full_member(member_of: object, running: object) -> bool:
+    """Rule 1: return whether a voter counts towards a majority. The arguments describe two lists in the same way."""
+    return running == member_of
+
+
+def required_voters(node_id: int, member_of: NodeIds, recorded: NodeIds, running: NodeIds) -> NodeIds | None:
+    """Rule 2: return the list that a voter must run, or None if it may choose.
+
+    A former voter that joins again first receives a snapshot whose record lacks it. It stays in the list that it is joining.
+    After a restart, `running` is empty, and so is the result: the voter no longer knows that list, and must run none.
+    """
+    if not member_of or not recorded or recorded == member_of:
+        return None
+    return recorded if node_id in recorded else running
+
+
+def find_unsafe_change(voters: NodeIds, member_of: Mapping[int, NodeIds | None]) -> str | None:
+    """Rule 3: return why `voters` could lack a commit of the voters before them, or None.
+
+    Args:
+        member_of: By node ID, for as many voters as have reported it. It is empty for a voter without data. A voter that has
+            not reported it, or whose ID is unknown, is assumed to remain with its data.
+    """
+    # The change is over. A single member would not show that, because it may be a former voter of a list that has returned.
+    if is_majority(sum(each == voters for each in member_of.values()), len(voters)):
+        return None
+
+    without_data = sorted(each for each, admitted in member_of.items() if admitted == () and each in voters)
+    for node_id, previous in sorted(member_of.items()):
+        if not previous or previous == voters:
+            continue
+        if None in previous:
+            remaining = len(voters)
+            emptied = []
+        else:
+            remaining = len({*previous} & {*voters}) + voters.count(None)
+            emptied = [each for each in without_data if each in previous]
+        if not is_majority(remaining - len(emptied), len(previous)):
+            losses = f", and {name_nodes(emptied)} lost the metadata" if emptied else ""
+            return (
+                f"the settings remove {len(previous) - remaining} of the {len(previous)} voters ({format_ids(previous)})"
+                f" that node {node_id} was admitted with{losses}, but more than half must remain with their data"
+                " (INCONSISTENT_VOTER_SET)"
+            )
+    return None
+
+
+def format_ids(node_ids: Iterable[int | None]) -> str:
+    return ",".join("?" if each is None else str(each) for each in node_ids)
+
+
+def name_nodes(node_ids: Iterable[int | None]) -> str:
+    return ", ".join(f"node {each}" for each in node_ids)
