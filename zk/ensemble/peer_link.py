@@ -60,6 +60,9 @@ class PeerLink:
         self._max_unsent_bytes = MAX_UNSENT_BYTES
         self._wakeup = trio.Event()  # Set when there is data to produce, or the link is closed.
         self._is_closed = False
+        self._has_ended = (
+            False  # The poller reports the end of the stream once, even if its data takes several turns.
+        )
         self._error: Exception | None = None
         transport.watch(self._on_ready)
 
@@ -113,8 +116,9 @@ class PeerLink:
             self._wakeup.set()
 
     def _on_ready(self, ended: bool) -> bool:
+        self._has_ended = self._has_ended or ended
         try:
-            has_more = self._receive(ended)
+            has_more = self._receive(self._has_ended)
             has_more = self._flush() or has_more
             self._after_turn()
         except Exception as error:  # `run` raises it

@@ -9,6 +9,7 @@ import trio
 import trio.testing
 
 from zk.ensemble import peer_link
+from zk.ensemble.packets import Packet, PacketType, pack
 from zk.ensemble.peer_link import PeerLink
 
 
@@ -100,3 +101,14 @@ async def test_time_spent_waiting_for_the_disk_does_not_count_as_silence_of_the_
     is_paused = False
     await trio.sleep(3)
     assert link.heard_at() == trio.current_time() - 3
+
+
+async def test_end_of_the_stream_is_noticed_after_data_for_several_turns() -> None:
+    ping = pack(Packet(PacketType.PING, 1, bytes(peer_link.RECEIVE_BYTES)))
+    pieces = [ping[: peer_link.RECEIVE_BYTES], ping[peer_link.RECEIVE_BYTES :], b""]
+    transport: Any = FakeTransport()
+    transport.receive = lambda _limit: pieces.pop(0)
+    PeerLink(transport, lambda _: None, lambda: False, lambda: None)
+    assert transport.on_ready(True)
+    transport.on_ready(False)  # The poller reports the end only once.
+    assert transport.is_closed
