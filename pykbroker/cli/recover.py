@@ -8,6 +8,8 @@ unknown. It works on the broker's embedded store or on the store that its cluste
 2. Give the logs of unknown topics their original names, and then create the metadata of these topics. In a cluster,
    they get leaders when every broker has run the command (server/znode_recovery/stray_rounds.py).
 
+A dedicated controller has no logs. If it is the only voter in its settings, the command lets it continue without the others.
+
 It is safe to interrupt and to run again.
 """
 
@@ -48,6 +50,7 @@ from pykbroker.server.znode_recovery.loss_detection import MetadataRecovery
 from pykbroker.server.znode_recovery.restored_topics import TopicOutcome
 from zk.database import Database
 from zk.errors import CorruptStore
+from zk.storage import DATA_NAME
 
 
 @command("pykbroker recover --config server.properties")
@@ -67,13 +70,20 @@ def recover(
     program_log.configure("warning")
     settings, paths, *_ = load(config, os.environ, sets, NamedOptions(None, data_dir, None, zookeeper))
     check_user(paths)
-    report = trio.run(recover_topics, paths, real_world(), settings, plan_quorum(settings, paths))
+    quorum = plan_quorum(settings, paths)
+    if quorum is not None and not quorum.is_broker:
+        trio.run(leave_quorum, paths.store_dir, real_world(), quorum)
+        print("This controller is now the only voter.")
+        return
+    report = trio.run(recover_topics, paths, real_world(), settings, quorum)
     print("\n".join(report) or "There are no topics to recover.")
 
 
 def check_user(paths: DataPaths) -> None:
     """Raise StartError if root runs the command on the data of another user."""
     path = os.path.join(paths.log_dirs[0], META_PROPERTIES)
+    if not os.path.exists(path):  # A dedicated controller needs none.
+        path = paths.store_dir
     if owner := unprivileged_owner(path):
         example = "" if owner.isdecimal() else f": runuser -u {owner} -- pykbroker recover ..."
         raise StartError(
@@ -81,6 +91,20 @@ def check_user(paths: DataPaths) -> None:
             f" user{example}",
             ExitCode.NOPERM,
         )
+
+
+async def leave_quorum(directory: str, world: World, quorum: QuorumPlan) -> None:
+    """Turn the metadata of a dedicated controller into that of a single voter, or raise StartError."""
+    if len(quorum.voters) > 1:
+        raise StartError(
+            "a dedicated controller has no topics to recover; to continue with this node alone, remove the other voters from"
+            " its settings first",
+            ExitCode.CONFIG,
+        )
+    if not world.files.exists(f"{directory}/{DATA_NAME}"):
+        raise StartError(f"{directory} has no metadata; give the controller's --config", ExitCode.DATAERR)
+    with open_errors(directory, "Continue with another voter instead"):
+        await open_database(directory, world, "always").close()
 
 
 async def recover_topics(
