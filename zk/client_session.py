@@ -184,6 +184,10 @@ class ClientSession:
 
     # -- for callers
 
+    def use_addresses(self, addresses: Sequence[Address]) -> None:
+        """Make the next connections to these servers of the same ensemble."""
+        self._addresses = list(addresses)
+
     async def call(
         self, op: int, body: bytes, *, is_retriable: bool, on_response: ResponseCallback | None = None
     ) -> bytes:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import sys
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -29,7 +29,7 @@ from pykbroker.server.cluster.voter import QuorumVoter, committed_cluster_id
 
 if TYPE_CHECKING:
     from pykbroker.config.broker import BrokerConfig
-    from pykbroker.config.kraft_quorum import QuorumPlan
+    from pykbroker.config.kraft_quorum import QuorumPlan, Voter
     from pykbroker.config.paths import DataPaths
     from pykbroker.server.cluster.controller_network import ControllerNetwork
 
@@ -59,7 +59,7 @@ def run_controller(config: BrokerConfig, plan: QuorumPlan, paths: DataPaths, rea
         config, network, paths.store_dir, world, config.text("pykbroker.cluster.id") or formatted
     )
     ready_line = "is a controller on", paths.store_dir
-    metrics = _open_metrics(config, world, paths.store_dir, network, voter.status)
+    metrics = _open_metrics(config, world, paths.store_dir, network, voter.status, lambda: voter.voters)
     return run_loop(
         run_until_stopped, ready_line, network.sockets[0], ready_fd, voter.run, metrics, "controller"
     )
@@ -71,13 +71,14 @@ def _open_metrics(
     directory: str,
     network: ControllerNetwork,
     status: Callable[[], QuorumStatus],
+    voters: Callable[[], Sequence[Voter]],
 ) -> Callable[[], Awaitable[None]]:
     """Bind the metrics port if the settings ask for one, and return the task that serves it. Raise StartError."""
     if not config.text("pykbroker.metrics.listen"):
         return trio.sleep_forever
     from pykbroker.metrics.controller_port import ControllerMetrics  # noqa: PLC0415
 
-    return ControllerMetrics(config, world, directory, network, status).run
+    return ControllerMetrics(config, world, directory, network, status, voters).run
 
 
 async def _run_single(
@@ -97,7 +98,12 @@ async def _run_single(
         check_configured_cluster_id(config, committed_cluster_id(database.tree), directory)
         node_id = config.integer("broker.id")
         metrics = _open_metrics(
-            config, world, directory, network, partial(only_voter_status, node_id, database)
+            config,
+            world,
+            directory,
+            network,
+            partial(only_voter_status, node_id, database),
+            lambda: network.plan.voters,
         )
 
         async def serve() -> None:

@@ -24,7 +24,7 @@ from pykbroker.text.addresses import bracket_host
 from zk.ensemble.config import EnsembleConfig, ServerAddress, Timeouts
 from zk.ensemble.not_serving import reject_client
 from zk.ensemble.peer_log import describe
-from zk.ensemble.quorum_peer import QuorumPeer
+from zk.ensemble.quorum_peer import QuorumPeer, announcing_shutdown
 from zk.ensemble.replica import Replica
 from zk.ensemble.servers import QuorumServer
 from zk.ensemble.term import PeerIo
@@ -124,7 +124,7 @@ async def run_quorum_peer(
 
     async def maintain() -> OSError | None:
         try:
-            async with peer.announcing_shutdown(), trio.open_nursery() as nursery:
+            async with announcing_shutdown(peer.announce_shutdown), trio.open_nursery() as nursery:
                 nursery.start_soon(world.network.resolver.keep_current, lambda: others)
                 await peer.run(election_port, quorum_port)
                 nursery.cancel_scope.cancel()

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import os
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
+from pykbroker.cli.voters_file import VotersFile
 from pykbroker.config.broker import BrokerConfig
 from pykbroker.config.image_variables import is_running_in_container
 from pykbroker.config.kraft_quorum import (
@@ -15,6 +17,7 @@ from pykbroker.config.kraft_quorum import (
     QuorumPlan,
     plan_quorum_role,
 )
+from pykbroker.config.loading import MOUNTED_FILES, LoadedSettings
 from pykbroker.config.metadata_exposure import exposure_warnings
 from pykbroker.machine.network import reaches_listener
 from pykbroker.program_log import get_logger
@@ -45,6 +48,16 @@ def plan_metadata_ports(
     for warning in exposure_warnings(config, listeners, zookeeper_listen):
         logger.warning("%s", warning)
     return plan, zookeeper_listen
+
+
+def with_rereading(
+    plan: QuorumPlan, file: str | None, origins: Mapping[str, str], load: Callable[[], LoadedSettings]
+) -> QuorumPlan:
+    """Let a voter reread its list from the settings file, unless a variable or an option overrides the file."""
+    origin = origins.get(VOTERS, file)
+    if origin is None or origin not in (file, *MOUNTED_FILES):
+        return plan
+    return plan._replace(read_voters=VotersFile(origin, load, plan.voters).read)
 
 
 def plan_quorum(config: BrokerConfig, paths: DataPaths) -> QuorumPlan | None:

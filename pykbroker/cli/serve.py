@@ -6,6 +6,7 @@ import gc
 import os
 from collections.abc import Callable
 from contextlib import ExitStack
+from functools import partial
 
 from pykbroker import program_log
 from pykbroker.assembly import process
@@ -17,7 +18,7 @@ from pykbroker.config.broker import BrokerConfig
 from pykbroker.config.data_directory import ignored_by_git, reject_cluster_directory
 from pykbroker.config.image_variables import is_running_in_container
 from pykbroker.config.listeners import advertised_listeners, broker_listeners
-from pykbroker.config.paths import DEFAULT_DATA_DIR, DataPaths, layout_of
+from pykbroker.config.paths import DEFAULT_DATA_DIR, layout_of
 from pykbroker.machine.files import DiskFiles
 from pykbroker.processes import service
 from pykbroker.program_log import get_logger
@@ -39,9 +40,9 @@ def run_serve(options: ServeOptions) -> int:
     overrides = loading.NamedOptions(
         options.listen, options.data_dir, options.broker_id, options.zookeeper, options.metrics
     )
-    settings = loading.load(
-        options.config, os.environ, with_emulation(options.set, options.emulate, options.races), overrides
-    )
+    sets = with_emulation(options.set, options.emulate, options.races)
+    load = partial(loading.load, options.config, dict(os.environ), sets, overrides)
+    settings = load()
     settings.notes.log(program_log.get_logger("pykbroker.settings"))
     log_loopback_hint(settings.config.is_set("listeners"))
     service.drop_root([*settings.paths.log_dirs, settings.paths.store_dir], settings.paths.parents)
@@ -51,7 +52,7 @@ def run_serve(options: ServeOptions) -> int:
             if is_standalone(settings.config, options):
                 reject_cluster_directory(DiskFiles(), data_dir)
             stack.enter_context(ignored_by_git(DiskFiles(), data_dir))
-        return run_node(settings.config, settings.paths, options)
+        return run_node(settings, options, load)
 
 
 def is_standalone(config: BrokerConfig, options: ServeOptions) -> bool:
@@ -60,12 +61,18 @@ def is_standalone(config: BrokerConfig, options: ServeOptions) -> bool:
     return not is_member and options.zookeeper_listen is None
 
 
-def run_node(config: BrokerConfig, paths: DataPaths, options: ServeOptions) -> int:
+def run_node(
+    settings: loading.LoadedSettings, options: ServeOptions, load: Callable[[], loading.LoadedSettings]
+) -> int:
+    config = settings.config
+    paths = settings.paths
     zookeeper_listen, quorum = options.zookeeper_listen, None
     if zookeeper_listen is not None or any(map(config.is_set, QUORUM_SETTINGS)):
-        from pykbroker.cli.quorum_plan import plan_metadata_ports  # noqa: PLC0415
+        from pykbroker.cli.quorum_plan import plan_metadata_ports, with_rereading  # noqa: PLC0415
 
         quorum, zookeeper_listen = plan_metadata_ports(config, paths, zookeeper_listen)
+        if quorum is not None and quorum.is_ensemble_member:
+            quorum = with_rereading(quorum, options.config, settings.origins, load)
     if quorum is not None:
         config = type(config)({**config.given, **quorum.settings})
         if not quorum.is_broker:

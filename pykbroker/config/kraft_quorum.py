@@ -7,7 +7,7 @@ controller listeners. The voters are those of `controller.quorum.voters`, or els
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from typing import NamedTuple
 
 from pykbroker.config.broker import BrokerConfig
@@ -66,6 +66,7 @@ class QuorumPlan(NamedTuple):
         settings: The broker settings that follow from the plan.
         may_skip_listeners: The node can do without its controller listeners, because it is the only voter and only nodes on
             the same machine could use them.
+        read_voters: Returns the voters that the settings have now, if the settings can change while the node runs.
     """
 
     voters: tuple[Voter, ...]
@@ -75,10 +76,7 @@ class QuorumPlan(NamedTuple):
     is_broker: bool
     settings: dict[str, str]
     may_skip_listeners: bool = False
-
-    @property
-    def voter_hosts(self) -> list[str]:
-        return [each.host for each in self.voters]
+    read_voters: Callable[[], Awaitable[tuple[Voter, ...]]] | None = None
 
     @property
     def is_ensemble_member(self) -> bool:

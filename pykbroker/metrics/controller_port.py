@@ -2,22 +2,30 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from typing import TYPE_CHECKING
 
 from pykbroker.metrics import health, storage
 from pykbroker.metrics.endpoint import MetricsEndpoint
-from pykbroker.server.cluster.quorum_status import LEADER, UNATTACHED, LeaderQuery, NoLeader, QuorumStatus
+from pykbroker.server.cluster.quorum_status import (
+    LEADER,
+    UNATTACHED,
+    ChangeStatus,
+    LeaderQuery,
+    NoLeader,
+    QuorumStatus,
+)
 
 if TYPE_CHECKING:
     from pykbroker.config.broker import BrokerConfig
+    from pykbroker.config.kraft_quorum import Voter
     from pykbroker.machine.world import World
     from pykbroker.metrics.exposition import Family
     from pykbroker.server.cluster.controller_network import ControllerNetwork
 
 
 class ControllerMetrics(MetricsEndpoint):
-    """A controller's metrics endpoint. `status` returns its voter's view of the quorum."""
+    """A controller's metrics endpoint. `status` returns its voter's view of the quorum, and `voters` its list."""
 
     role = "controller"
 
@@ -28,10 +36,12 @@ class ControllerMetrics(MetricsEndpoint):
         directory: str,
         network: ControllerNetwork,
         status: Callable[[], QuorumStatus],
+        voters: Callable[[], Sequence[Voter]],
     ) -> None:
         super().__init__(lambda: config, world, [directory], lambda: network)
-        self._status, self._plan = status, network.plan
-        self._query_leader = LeaderQuery(network.connect, network.plan.voters)
+        self._status = status
+        self._voters = voters
+        self._query_leader = LeaderQuery(network.connect, voters())
 
     def unready_reason(self) -> str | None:
         return (
@@ -39,17 +49,29 @@ class ControllerMetrics(MetricsEndpoint):
         )
 
     async def find_problems(self) -> list[str]:
-        return [*health.quorum_problems(await self._leader_status())]
+        status = await self._leader_status()
+        return [
+            *health.quorum_problems(status),
+            *health.voter_notices(status, [each.id for each in self._voters()]),
+        ]
 
     async def find_own_problems(self) -> list[str]:
         return [*health.quorum_problems(await self._leader_status(), self._config().integer("broker.id"))]
 
     async def _leader_status(self) -> QuorumStatus | NoLeader:
+        """Query the voters. Even the leader does, because a change may be pending only on a follower."""
+        if len(self._voters()) == 1:
+            return self._status()
+        self._query_leader.voters = self._voters()
+        queried = await self._query_leader()
         own = self._status()
-        return own if own.state == LEADER else await self._query_leader()
+        return own._replace(pending_changes=queried.pending_changes) if own.state == LEADER else queried
+
+    def voter_change(self) -> ChangeStatus | None:
+        return self._status().change
 
     def node_hosts(self) -> list[str]:
-        return self._plan.voter_hosts
+        return [each.host for each in self._voters()]
 
     async def collect(self) -> Iterable[Family]:
         return storage.quorum_metrics(self._status())

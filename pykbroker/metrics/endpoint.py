@@ -19,6 +19,7 @@ from pykbroker.machine.files import DiskFiles
 from pykbroker.machine.localhost import LOCALHOST
 from pykbroker.metrics import exposition, families, storage
 from pykbroker.metrics.exposition import Family
+from pykbroker.metrics.health import Notice
 from pykbroker.metrics.http import HttpRequest, HttpResponse, accepts_gzip, gzip_chunks, serve, text_response
 from pykbroker.processes.process_stats import GcTimer, IdleMeter, process_stats
 from pykbroker.program_log import get_logger
@@ -33,6 +34,7 @@ if TYPE_CHECKING:
     from pykbroker.config.broker import BrokerConfig
     from pykbroker.machine.network import ListeningSocket
     from pykbroker.machine.world import World
+    from pykbroker.server.cluster.quorum_status import ChangeStatus
 
 logger = get_logger(__name__)
 
@@ -117,6 +119,10 @@ class MetricsEndpoint:
         """Return why this node could not take over if another one stopped now."""
         raise NotImplementedError
 
+    def voter_change(self) -> ChangeStatus | None:
+        """Return the part of this node's voter in a change of the voters, if it has a voter."""
+        raise NotImplementedError
+
     def node_hosts(self) -> list[str]:
         """Return the hosts of the nodes to which this one connects."""
         raise NotImplementedError
@@ -181,10 +187,16 @@ class MetricsEndpoint:
         return text_response(200, f"the {self.role} is ready")
 
     async def _check(self, find_problems: Callable[[], Awaitable[list[str]]], success: str) -> HttpResponse:
-        """Respond with the problems or with `success`, followed by the name lookups that are slow or fail."""
+        """Respond with the problems or with `success`, followed by notices and the name lookups that are slow or fail."""
         reason = self.not_running_reason() or self.unready_reason()
-        problems = [reason] if reason else [*await self._listener_problems(), *await find_problems()]
-        text = "\n".join(problems) or f"the {self.role} {success}"
+        found = [reason] if reason else [*await self._listener_problems(), *await find_problems()]
+        problems = [each for each in found if not isinstance(each, Notice)]
+        notices: list[str] = [each for each in found if isinstance(each, Notice)]
+        # Without a quorum, only this node's own voter can say that a change is the cause.
+        change = self.voter_change()
+        if change is not None and change.is_pending and not notices:
+            notices.append(change.describe())
+        text = "\n".join([*(problems or [f"the {self.role} {success}"]), *notices])
         for lookup in filter(None, map(self._world.network.resolver.problem, self.node_hosts())):
             if lookup.text not in text:
                 text += f"\n{lookup.text}"

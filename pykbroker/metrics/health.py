@@ -6,7 +6,7 @@ fails only on the nodes that could not take over from another one, so Kubernetes
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING
 
 import trio
@@ -19,12 +19,19 @@ from pykbroker.server.partitions.damaged_replicas import REPAIR
 from pykbroker.server.partitions.roles import Role
 from pykbroker.server.peers.control_requests import API_VERSIONS
 from zk.data import KeeperState
+from zk.ensemble.change_rules import format_ids
 
 if TYPE_CHECKING:
     from pykbroker.api.services import Services
     from pykbroker.server.cluster.quorum_status import QuorumStatus
 
 LOST_STORE = "the broker has lost the metadata store"
+
+
+class Notice(str):
+    """A line among the problems of a check that only informs, and does not fail the check."""
+
+    __slots__ = ()
 
 
 def cannot_serve_reason(broker: Services) -> str | None:
@@ -113,7 +120,11 @@ def is_registered(broker: Services) -> bool:
 async def control_problems(broker: Services, only_voter: int | None = None) -> list[str]:
     """Report a missing controller, and the problems of the quorum."""
     store = broker.metadata_store
-    problems = [] if store.quorum is None else [*quorum_problems(await store.leader_status(), only_voter)]
+    problems: list[str] = []
+    if store.quorum is not None:
+        status = await store.leader_status()
+        problems += quorum_problems(status, only_voter)
+        problems += voter_notices(status, store.voter_ids())
     if broker.controller_id == NO_CONTROLLER:
         problems.append("the cluster has no active controller, or this broker cannot reach it")
     return problems
@@ -162,3 +173,17 @@ def quorum_problems(leader_status: QuorumStatus | NoLeader, only_voter: int | No
         if not voter.is_in_sync and only_voter in (None, voter.node_id):
             name = "a voter that has never joined" if voter.node_id == UNKNOWN else f"voter {voter.node_id}"
             yield f"{name} is not in sync with the quorum's leader"
+
+
+def voter_notices(
+    leader_status: QuorumStatus | NoLeader, own_voters: Sequence[int | None]
+) -> Iterator[Notice]:
+    """Report the pending changes of the voters, and that this node uses another list than the quorum."""
+    yield from map(Notice, leader_status.pending_changes)
+    if isinstance(leader_status, NoLeader):
+        return
+    in_force = [each.node_id for each in leader_status.voters]
+    if None not in own_voters and UNKNOWN not in in_force and {*own_voters} != {*in_force}:
+        yield Notice(
+            f"This node uses the voters {format_ids(own_voters)}, but the quorum has {format_ids(in_force)}"
+        )

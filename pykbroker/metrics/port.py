@@ -21,6 +21,7 @@ from pykbroker.server.net.ports import Ports
 if TYPE_CHECKING:
     from pykbroker.config.paths import DataPaths
     from pykbroker.core.cluster.image import ClusterImage
+    from pykbroker.server.cluster.quorum_status import ChangeStatus
 
 
 class MonitoredBroker(Services, Protocol):
@@ -66,6 +67,10 @@ class Metrics(MetricsEndpoint):
 
     async def find_own_problems(self) -> list[str]:
         return await self._query_own_problems()
+
+    def voter_change(self) -> ChangeStatus | None:
+        status = self._broker.metadata_store.voter_status()
+        return None if status is None else status.change
 
     def node_hosts(self) -> list[str]:
         return self._broker.node_hosts()

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 
 from pykbroker.metrics.exposition import Family, gauge, labels
 from pykbroker.server.cluster.quorum_status import LEADER, QuorumStatus
+from zk.ensemble.change_rules import format_ids
 
 if TYPE_CHECKING:
     from pykbroker.machine.world import World
@@ -56,6 +57,17 @@ def quorum_metrics(status: QuorumStatus) -> Iterator[Family]:
         f"{name}_high_watermark", "End of the committed part of the metadata log.", status.committed_zxid + 1
     )
     yield gauge(f"{name}_log_end_offset", "End of the voter's metadata log.", status.last_zxid + 1)
+    if (change := status.change) is not None and None not in change.target:
+        lists = labels(
+            voters=format_ids(change.previous or change.target),
+            pending_voters=format_ids(change.target if change.is_pending else ()),
+            waiting_for=format_ids(change.waiting_for if change.is_pending else ()),
+        )
+        yield gauge(
+            "pykbroker_quorum_voter_change_pending",
+            "1 while a change of the voters is pending on this voter, with both lists and the nodes that it waits for.",
+            [(lists, int(change.is_pending))],
+        )
     if status.state == LEADER:
         yield gauge(
             f"{name}_number_of_voters", "Number of voters. Only the leader reports it.", len(status.voters)

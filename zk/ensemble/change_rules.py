@@ -34,10 +34,12 @@ from zk.ensemble.quorum import is_majority
 
 NodeIds = tuple[int | None, ...]
 
+# The start of each description of a pending change, by which `kafka-metadata-quorum` recognizes it.
+PENDING_CHANGE = "The change of the voters"
 # What an operator can do if rule 3 rejects a change, before and after a voter has recorded it.
 TAKE_BACK = (
-    "Restore the previous list, with an empty node in place of a dead one, and then change fewer voters. If that list is"
-    " outdated, delete that node's metadata directory instead"
+    "Restore that list, with an empty node in place of a dead one, and then change fewer voters. If the list is outdated,"
+    " delete the metadata directory of the node that has it instead"
 )
 RECOVER = (
     "The change is recorded, and cannot be taken back. Stop all voters, and on the one with the latest metadata run"
@@ -82,19 +84,23 @@ def find_unsafe_change(voters: NodeIds, member_of: Mapping[int, NodeIds | None])
         else:
             remaining = len({*previous} & {*voters}) + voters.count(None)
             emptied = [each for each in without_data if each in previous]
-        if not is_majority(remaining - len(emptied), len(previous)):
-            losses = f", and {name_nodes(emptied)} lost the metadata" if emptied else ""
-            return (
-                f"the settings remove {len(previous) - remaining} of the {len(previous)} voters ({format_ids(previous)})"
-                f" that node {node_id} was admitted with{losses}, but more than half must remain with their data"
-                " (INCONSISTENT_VOTER_SET)"
-            )
+        if is_majority(remaining - len(emptied), len(previous)):
+            continue
+
+        losses = [f"node {each} has lost its metadata" for each in emptied]
+        if remaining < len(previous):
+            losses.insert(0, f"the settings remove {len(previous) - remaining}")
+        return (
+            f"node {node_id} was admitted among the voters {format_ids(previous)}, of which more than half must remain with"
+            f" their data, but {', and '.join(losses)} (INCONSISTENT_VOTER_SET)"
+        )
     return None
+
+
+def parse_ids(decoded: Iterable[int | None]) -> NodeIds:
+    """Convert a JSON array of node IDs, or raise ValueError, TypeError or OverflowError."""
+    return tuple(None if each is None else int(each) for each in decoded)
 
 
 def format_ids(node_ids: Iterable[int | None]) -> str:
     return ",".join("?" if each is None else str(each) for each in node_ids)
-
-
-def name_nodes(node_ids: Iterable[int | None]) -> str:
-    return ", ".join(f"node {each}" for each in node_ids)

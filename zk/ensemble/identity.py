@@ -18,10 +18,10 @@ from __future__ import annotations
 
 import json
 import logging
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from typing import NamedTuple
 
-from zk.ensemble.change_rules import RECOVER, TAKE_BACK, NodeIds, find_unsafe_change, format_ids
+from zk.ensemble.change_rules import RECOVER, TAKE_BACK, NodeIds, find_unsafe_change, format_ids, parse_ids
 from zk.ensemble.packets import ProtocolError
 from zk.ensemble.peer_log import RateLimitedLog
 from zk.ensemble.voter_set import VoterKey, VoterSet, optional_text
@@ -106,11 +106,6 @@ class PeerIdentity(NamedTuple):
             raise ProtocolError("it sent a malformed identity") from None
 
 
-def parse_ids(decoded: list[int | None]) -> NodeIds:
-    """Convert a JSON array of node IDs, or raise ValueError, TypeError or OverflowError."""
-    return tuple(None if each is None else int(each) for each in decoded)
-
-
 class IdentityMismatch(ProtocolError):
     """A peer belongs to another cluster, or is configured with other voters."""
 
@@ -122,17 +117,21 @@ def find_mismatch(
 
     With `was_dialed`, the peer has responded at the address that this server has for that position.
     """
-    if own.cluster_id and peer.cluster_id and own.cluster_id != peer.cluster_id:
+    if _is_of_another_cluster(own, peer):
         return (
             f"its cluster ID is {peer.cluster_id}, but this node's is {own.cluster_id} (INCONSISTENT_CLUSTER_ID);"
             " one of the two has the wrong data directory or cluster ID"
         )
     ids_are_known = None not in own.voters and None not in peer.voters
     if len(own.voters) != len(peer.voters) or (ids_are_known and own.voters != peer.voters):
-        return (
-            f"it has {_describe(peer.voters)}, but this node has {_describe(own.voters)} (INCONSISTENT_VOTER_SET);"
-            " configure the same voters on all nodes"
+        is_expected = _may_be_changing(own, peer)
+        advice = (
+            "that is expected while the voters change"
+            if is_expected
+            else "configure the same voters on all nodes"
         )
+        lists = f"it has {_describe(peer.voters)}, but this node has {_describe(own.voters)}"
+        return f"{lists} (INCONSISTENT_VOTER_SET); {advice}"
     if own.directory_id is not None and peer.key == own.key:
         return "another voter's address leads to this node itself; check the addresses of the voters and their DNS records"
     if peer.node_id == own.node_id:
@@ -152,6 +151,19 @@ def find_mismatch(
             " stop it if it was removed from the quorum, or else list the same addresses on all nodes"
         )
     return None
+
+
+def _is_of_another_cluster(own: PeerIdentity, peer: PeerIdentity) -> bool:
+    return bool(own.cluster_id and peer.cluster_id and own.cluster_id != peer.cluster_id)
+
+
+def _may_be_changing(own: PeerIdentity, peer: PeerIdentity) -> bool:
+    """Return whether two nodes may have different lists because one of them is joining or has left an existing quorum.
+
+    Such a node warns by itself if that lasts: about its pending change, or that it has no leader.
+    """
+    has_other_ids = own.voters != peer.voters and None not in (*own.voters, *peer.voters)
+    return has_other_ids and bool(own.member_of or peer.member_of) and not _is_of_another_cluster(own, peer)
 
 
 def _has_position(own: PeerIdentity, peer: PeerIdentity, server_id: int) -> bool:
@@ -198,7 +210,7 @@ class PeerVerifier:
         self.rejected: set[int] = set()
         self._own = own
         self._on_outdated = on_outdated
-        self._peers: dict[int, PeerIdentity] = {}  # the latest matching identity of each server ID
+        self._node_ids: dict[int, int] = {}  # of the peers so far, by server ID
         self._dialed: dict[int, VoterKey] = {}  # who last responded at the address of each server ID
         self._log = RateLimitedLog(logger)
 
@@ -231,7 +243,8 @@ class PeerVerifier:
             # An outdated address can lead this server to itself. No later connection would clear its own ID.
             if 1 <= server_id <= len(own.voters) and server_id != own.server_id:
                 self.rejected.add(server_id)
-            self._log.error("Rejecting node %d as a quorum peer: %s", peer.node_id, mismatch)
+            log = self._log.info if _may_be_changing(own, peer) else self._log.error
+            log("Rejecting node %d as a quorum peer: %s", peer.node_id, mismatch)
             raise IdentityMismatch(mismatch)
         self.rejected.discard(server_id)
         if is_outdated(own, peer):
@@ -252,16 +265,30 @@ class PeerVerifier:
                 " (INVALID_VOTER_KEY); it can join as a provisional voter"
             )
         if 1 <= peer.server_id <= len(own.voters):
-            self._peers[peer.server_id] = peer
-        known = self._peers | {own.server_id: own}
-        if None not in own.voters:
-            reason = find_unsafe_change(own.voters, {each.node_id: each.member_of for each in known.values()})
-        elif own.recorded is not None and own.member_of:
-            # The settings give only addresses, so compare the nodes that have connected with the recorded ones.
-            positions = range(1, len(own.voters) + 1)
-            voters = tuple(known[each].node_id if each in known else None for each in positions)
-            reason = find_unsafe_change(voters, {own.node_id: own.recorded.node_ids})
-        else:
+            self._node_ids[peer.server_id] = peer.node_id
+        if None not in own.voters or own.recorded is None or not own.member_of:
             return None
-        is_recorded = any(each.is_between_lists for each in known.values())
-        return reason and f"{reason}. {RECOVER if is_recorded else TAKE_BACK}"
+
+        # The settings give only addresses, so compare the nodes that have connected with the recorded ones.
+        known = self._node_ids | {own.server_id: own.node_id}
+        voters = tuple(known.get(position) for position in range(1, len(own.voters) + 1))
+        reason = find_unsafe_change(voters, {own.node_id: own.recorded.node_ids})
+        return reason and f"{reason}. {TAKE_BACK}"
+
+    def verify_change(self, identities: Iterable[str | None]) -> None:
+        """Check that a leader may establish an epoch with these followers, which are all other voters.
+
+        The identities must be from the current term, because an admission outdates them.
+
+        Raises:
+            IdentityMismatch: The voters could lack a commit of the voters before them.
+        """
+        if self._own is None or None in (own := self._own()).voters:
+            return
+        voters = [own, *(PeerIdentity.decode(each) for each in identities if each is not None)]
+        if reason := find_unsafe_change(own.voters, {each.node_id: each.member_of for each in voters}):
+            advice = RECOVER if any(each.is_between_lists for each in voters) else TAKE_BACK
+            self._log.error(
+                "Not forming a quorum of the voters %s: %s. %s", format_ids(own.voters), reason, advice
+            )
+            raise IdentityMismatch(reason)

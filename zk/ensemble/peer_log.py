@@ -21,6 +21,9 @@ class RateLimitedLog:
         self._logger = logger
         self._recent: dict[str, tuple[float, int]] = {}  # message -> time of the last line, suppressed since
 
+    def info(self, message: str, *arguments: object) -> None:
+        self._log(logging.INFO, message % arguments)
+
     def warning(self, message: str, *arguments: object) -> None:
         self._log(logging.WARNING, message % arguments)
 

@@ -44,6 +44,25 @@ DISK_PROBE_S = 1.0
 MAX_DISK_BACKOFF_S = 16.0
 
 
+@asynccontextmanager
+async def announcing_shutdown(announce_shutdown: Callable[[], None]) -> AsyncIterator[None]:
+    """Notify the peers before a cancellation reaches the block, which must contain all tasks that own connections."""
+    block = trio.CancelScope(shield=True)
+
+    async def announce() -> None:
+        try:
+            await trio.sleep_forever()
+        finally:
+            block.cancel()
+            announce_shutdown()
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(announce)
+        with block:
+            yield
+        nursery.cancel_scope.cancel()
+
+
 class QuorumPeer:
     """A server that takes part in an ensemble.
 
@@ -88,31 +107,18 @@ class QuorumPeer:
             return ServerStatus("follower", term.leader_id, *log, {})
         return ServerStatus("leader", term.leader_id, *log, describe_followers(leader))
 
-    @asynccontextmanager
-    async def announcing_shutdown(self) -> AsyncIterator[None]:
-        """Notify the peers before a cancellation reaches the block, which must contain all tasks that own connections."""
-        block = trio.CancelScope(shield=True)
-
-        async def announce() -> None:
-            try:
-                await trio.sleep_forever()
-            finally:
-                block.cancel()
-                if self._term is not None:
-                    self._term.announce_shutdown()
-
-        async with trio.open_nursery() as nursery:
-            nursery.start_soon(announce)
-            with block:
-                yield
-            nursery.cancel_scope.cancel()
+    def announce_shutdown(self) -> None:
+        """Tell the peers that the connections will be closed on purpose."""
+        if self._term is not None:
+            self._term.announce_shutdown()
 
     async def run(
         self,
         election_port: trio.abc.Listener[trio.abc.Stream],
         quorum_port: trio.abc.Listener[trio.abc.Stream],
+        must_stop: Callable[[], bool] = lambda: False,
     ) -> None:
-        """Run until cancelled, or until a flush fails (`replica.database.failure`).
+        """Run until cancelled, until a flush fails (`replica.database.failure`), or until `must_stop` before an election.
 
         Raises:
             StoreOpenError: The database could not be reopened after a truncation or a snapshot.
@@ -120,12 +126,16 @@ class QuorumPeer:
         async with trio.open_nursery() as nursery:
             await nursery.start(self._links.run, election_port)
             nursery.start_soon(trio.serve_listeners, self._accept_follower, [quorum_port])
-            write_error = None
+            # An earlier peer may have left the replica closed.
+            write_error = OSError("an earlier write has failed") if self.replica.is_closed else None
             while self.replica.database.failure is None:
                 async with trio.open_nursery() as without_leader:
                     without_leader.start_soon(self._io.serve, None)
                     if write_error is not None:
                         await self._wait_until_writable(write_error)
+                    if must_stop():
+                        nursery.cancel_scope.cancel()
+                        return
                     without_leader.start_soon(self._log_waiting)
                     await self._elect()
                     without_leader.cancel_scope.cancel()

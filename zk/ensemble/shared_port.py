@@ -8,7 +8,7 @@ anything else   the length of a client's ConnectRequest, which is larger, or a f
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 
 import trio
 
@@ -91,13 +91,26 @@ class SubListener(trio.abc.Listener[trio.abc.Stream]):
 
 
 class SharedPort:
-    """Distribute the connections of one or more ports among the listeners `election`, `quorum` and `clients`."""
+    """Distribute the connections of one or more ports among the listeners `election`, `quorum` and `clients`.
 
-    def __init__(self, ports: Sequence[trio.abc.Listener[trio.abc.Stream]]) -> None:
+    Args:
+        commands: Four-letter commands that go to the listener `commands` instead. They then get a response even while the
+            server synchronizes with its leader, and accepts no clients.
+    """
+
+    def __init__(
+        self, ports: Sequence[trio.abc.Listener[trio.abc.Stream]], commands: Iterable[bytes] = ()
+    ) -> None:
         self._ports = list(ports)
         self.election = SubListener()
         self.quorum = SubListener()
         self.clients = SubListener()
+        self.commands = SubListener()
+        self._routes = {
+            GREETING: self.election,
+            FOLLOWER: self.quorum,
+            **dict.fromkeys(commands, self.commands),
+        }
 
     async def run(self) -> None:
         """Accept connections until cancelled."""
@@ -117,5 +130,4 @@ class SharedPort:
         except Exception:
             logger.exception("Closing a new connection after an internal error")
             return
-        listener = {GREETING: self.election, FOLLOWER: self.quorum}.get(first, self.clients)
-        await listener.offer(PeekedStream(stream, first))
+        await self._routes.get(first, self.clients).offer(PeekedStream(stream, first))

@@ -30,7 +30,7 @@ from zk.ensemble.peer_link import PeerClosed, PeerLink, PeerShutdown
 from zk.ensemble.peer_log import RateLimitedLog, describe
 from zk.ensemble.replica import Replica
 from zk.ensemble.servers import FollowerServer, LeaderServer, QuorumServer
-from zk.ensemble.voter_set import recording_operation
+from zk.ensemble.voter_set import VoterKey, recording_operation
 from zk.errors import ConnectionLoss, StorageError
 from zk.expiry import monotonic_ms
 from zk.jute import JuteError
@@ -104,6 +104,7 @@ class Term:
         self._verifier = verifier
         self._log = log
         self._on_serving = on_serving
+        self._identities: dict[int, str | None] = {}  # Those of this leader's followers, by server ID.
         self._follower: Follower | None = None
         self._server: QuorumServer | None = None
         self._leader_link: PeerLink | None = None
@@ -191,9 +192,7 @@ class Term:
             if not isinstance(packet, Packet):
                 raise ProtocolError("it sent a snapshot to its leader")
             if packet.type == PacketType.FOLLOWER_INFO:
-                learner.key = self._verifier.verify(
-                    packets.parse_follower_info(packet)[0], packet.attribute(packets.IDENTITY)
-                )
+                learner.key = self._verify_follower(leader, packet)
             self._perform(leader.receive(learner, packet, trio.current_time()))
 
         try:
@@ -215,6 +214,21 @@ class Term:
         finally:
             leader.remove_learner(learner)
             link.close()
+
+    def _verify_follower(self, leader: Leader, follower_info: Packet) -> VoterKey | None:
+        """Check a follower's identity, and return its key. Raise ProtocolError.
+
+        Without a majority of full members, the epoch needs all voters. So rejecting the last one stops an unsafe change.
+        """
+        server_id, _ = packets.parse_follower_info(follower_info)
+        identity = follower_info.attribute(packets.IDENTITY)
+        key = self._verifier.verify(server_id, identity)
+        followers = self._config.servers.keys() - {self._leader_id}
+        if server_id in followers and not leader.is_serving:
+            self._identities[server_id] = identity
+            if self._identities.keys() == followers:
+                self._verifier.verify_change(self._identities.values())
+        return key
 
     # -- following
 

@@ -1,7 +1,8 @@
 """DescribeQuorum (key 55): the leader and the voters of the metadata quorum, as its leader reports them (KIP-595).
 
 Only a broker that has voters offers it. An offset is a zxid plus one, so its upper 32 bits hold the
-epoch. Brokers do not replicate the metadata log, and so there are no observers.
+epoch. Brokers do not replicate the metadata log, and so there are no observers. Kafka has no field for a pending
+change of the voters, so the error message of a successful response describes it.
 
 Versions:
 
@@ -38,6 +39,7 @@ async def handle(ctx: Context, request: DescribeQuorumRequest) -> DescribeQuorum
     status = await ctx.broker.metadata_store.leader_status()
     if isinstance(status, NoLeader):
         message = f"No voter responds as the leader: {status.reason}. A majority of the voters must be up and reachable."
+        message = " ".join([message, *status.pending_changes])
         return fail_partitions(request, ErrorCode.NOT_LEADER_OR_FOLLOWER, message)
     partition = ResponsePartitionData(
         leader_id=status.leader_id,
@@ -45,6 +47,8 @@ async def handle(ctx: Context, request: DescribeQuorumRequest) -> DescribeQuorum
         high_watermark=status.committed_zxid + 1,
         current_voters=[replica_state(each) for each in status.voters],
     )
+    if status.pending_changes:
+        partition.error_message = "\n".join(status.pending_changes)
     topic = ResponseTopicData(topic_name=CLUSTER_METADATA_TOPIC, partitions=[partition])
     return DescribeQuorumResponse(topics=[topic], nodes=voter_nodes(ctx, status))
 
@@ -62,15 +66,21 @@ def replica_state(voter: VoterStatus) -> ReplicaState:
 
 
 def voter_nodes(ctx: Context, status: QuorumStatus) -> list[Node]:
-    """Return the voters with the addresses at which this broker reaches them, if it has those."""
+    """Return the voters with the addresses at which this broker reaches them, or else with those that the leader has."""
     plan = ctx.broker.metadata_store.quorum
-    if plan is None or len(plan.voters) != len(status.voters):
+    if plan is None:
         return [Node(node_id=each.node_id) for each in status.voters]
-    name = plan.outgoing[0]
-    return [
-        Node(node_id=each.node_id, listeners=[Listener(name=name, host=address.host, port=address.port)])
-        for each, address in zip(status.voters, plan.voters, strict=True)
-    ]
+    by_id = {each.id: each for each in plan.voters}
+    nodes = []
+    for position, reported in enumerate(status.voters):
+        address = by_id.get(reported.node_id) or reported.voter
+        if None in by_id and len(plan.voters) == len(status.voters):
+            address = plan.voters[position]
+        listeners = (
+            [] if address is None else [Listener(name=plan.outgoing[0], host=address.host, port=address.port)]
+        )
+        nodes.append(Node(node_id=reported.node_id, listeners=listeners))
+    return nodes
 
 
 def fail_partitions(

@@ -7,6 +7,7 @@ controller, so that health checks which call this script still pass.
 from __future__ import annotations
 
 import json
+import sys
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
@@ -19,6 +20,7 @@ from pykbroker.client.quorum_requests import describe_quorum
 from pykbroker.machine.clock import SystemClock
 from pykbroker.uuids import format_uuid
 from wire.messages.metadata import MetadataRequest
+from zk.ensemble.change_rules import PENDING_CHANGE
 
 if TYPE_CHECKING:
     from wire.messages.describe_quorum import DescribeQuorumResponse, ReplicaState, ResponsePartitionData
@@ -63,10 +65,18 @@ def kafka_metadata_quorum(
         print_controller(cluster)
         return
     partition = response.topics[0].partitions[0]
+    changes = [
+        line for line in (partition.error_message or "").splitlines() if line.startswith(PENDING_CHANGE)
+    ]
     if replication:
         print_replication(partition, human_readable)
+        # Scripts read each line of the table as a voter.
+        for change in changes:
+            print(change, file=sys.stderr)
     else:
         print_status(fetch_cluster_id(cluster), response, partition)
+        for change in changes:
+            print_fields(PendingChange=change)
 
 
 def print_controller(cluster: Cluster) -> None:

@@ -114,7 +114,7 @@ process.roles | list null | any of broker, controller | read-only | used
 controller.listener.names | list null |  | read-only | used
     The listeners on which voters serve the metadata. Nodes connect to voters with the security protocol of the first one.
 controller.quorum.voters | list '' |  | read-only | used
-    The voters of the metadata quorum, as ID@HOST:PORT. Nodes with the same list form one cluster.
+    The voters of the metadata quorum, as ID@HOST:PORT. A running voter rereads this list from its settings file.
 controller.quorum.bootstrap.servers | list '' |  | read-only | used
     The addresses of the voters, if `controller.quorum.voters` is not set. An unlisted controller does not vote.
 controller.quorum.auto.join.enable | boolean false |  | read-only | ignored:kraft

@@ -42,7 +42,7 @@ from zk.operations import Step
 
 if TYPE_CHECKING:
     from pykbroker.config.broker import BrokerConfig
-    from pykbroker.config.kraft_quorum import QuorumPlan
+    from pykbroker.config.kraft_quorum import QuorumPlan, Voter
     from pykbroker.machine.clock import Clock
     from pykbroker.machine.files import Files
     from pykbroker.machine.resolver import Resolver
@@ -61,6 +61,9 @@ MAX_CHROOTS = 1000  # searched for the cluster's metadata
 
 class BrokerClient(ClientStore):
     """A client that raises NoAuth directly. Callers retry after a MultiError, and would do so forever without permission."""
+
+    def use_servers(self, servers: str) -> None:
+        self._link.use_addresses(parse_connect(servers)[0])
 
     async def multi(self, operations: Iterable[Step]) -> list[str | Stat | None]:
         try:
@@ -112,9 +115,9 @@ class EnsembleStore(BrokerStore):
             connect = with_tls(connect, tls)
         self._connector = CheckedConnector(connect, resolver, servers)
 
-        def client(ticket: SessionCredentials | None = None, address: str = servers) -> ClientStore:
+        def client(ticket: SessionCredentials | None = None, address: str | None = None) -> BrokerClient:
             return BrokerClient(
-                address,
+                address or self.servers,
                 timeout_ms=timeout_ms,
                 random_bytes=clock.random_bytes,
                 connect=self._connector.connect,
@@ -140,6 +143,13 @@ class EnsembleStore(BrokerStore):
     def is_lost(self) -> bool:
         client = self._client
         return client.state is not KeeperState.SYNC_CONNECTED and trio.current_time() >= client.lives_until
+
+    def _use_voters(self, voters: Sequence[Voter]) -> None:
+        """Make the next connections to these voters. The current connection stays."""
+        self.servers = ",".join(map(str, voters))
+        self.hosts = [each.host for each in voters]
+        self._query_leader.voters = voters
+        self._client.use_servers(self.servers)
 
     async def leader_status(self) -> QuorumStatus | NoLeader:
         return await self._query_leader()

@@ -1,7 +1,7 @@
 """One of several voters that store the cluster metadata: a server of an ensemble (zk/ensemble) on the controller listeners.
 
 The node's own broker connects to the voters like any other broker. So there is a single path to the metadata, and a broker
-keeps running while its own voter catches up.
+keeps running while its own voter catches up, or switches to another list of voters (voter_change.py).
 
 Kafka counterpart: KafkaRaftManager.
 """
@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 import trio
 
@@ -37,21 +37,15 @@ from pykbroker.server.cluster.quorum_status import (
     status_command,
 )
 from pykbroker.server.cluster.recovery_progress import start_after_restore
+from pykbroker.server.cluster.voter_change import VoterChange
 from pykbroker.server.cluster.voter_clocks import latest_voter_time_ms
-from pykbroker.server.cluster.voter_membership import (
-    Membership,
-    check_start,
-    ids_of,
-    member_of,
-    recorded_voters,
-)
-from zk.ensemble.change_rules import required_voters
+from pykbroker.server.cluster.voter_membership import Membership, check_start, ids_of, member_of
 from zk.ensemble.config import EnsembleConfig, ServerAddress, Timeouts
 from zk.ensemble.directory_id import DirectoryId
 from zk.ensemble.identity import PeerIdentity
 from zk.ensemble.not_serving import reject_client
 from zk.ensemble.peer_log import describe
-from zk.ensemble.quorum_peer import QuorumPeer
+from zk.ensemble.quorum_peer import QuorumPeer, announcing_shutdown
 from zk.ensemble.replica import CURRENT_EPOCH_FILE, Replica
 from zk.ensemble.shared_port import PeekedStream, SharedPort
 from zk.ensemble.term import PeerIo
@@ -63,6 +57,7 @@ from zk.transport import PolledTransport
 
 if TYPE_CHECKING:
     from pykbroker.config.broker import BrokerConfig
+    from pykbroker.config.kraft_quorum import Voter
     from pykbroker.machine.poller import Poller
     from pykbroker.machine.threads import Threads
     from pykbroker.machine.world import World
@@ -78,6 +73,15 @@ TIMEOUTS = Timeouts(tick_s=1.0, init_s=15.0, sync_s=5.0, silence_s=2.0)
 # Sessions last 2 to 20 ticks, so a broker may ask for a fifth of this voter's session timeout, or for twice as much.
 TICKS_PER_SESSION = 10
 VOTER_POLL_S = 0.02
+FOLLOW_VOTERS_S = 1.0
+
+
+class Participation(NamedTuple):
+    """A list of voters, this node's position in it from 1, and the peer that runs it. Other threads read them together."""
+
+    voters: tuple[Voter, ...]
+    server_id: int
+    peer: QuorumPeer | None = None
 
 
 class QuorumVoter:
@@ -100,15 +104,13 @@ class QuorumVoter:
     ) -> None:
         plan = network.plan
         assert plan.server_id is not None
-        self.peer: QuorumPeer | None = None  # Set by `run`.
         self._network = network
         self._world = world
         self._expected_cluster_id = cluster_id
-        node_id = config.integer("broker.id")
-        self._membership = Membership.among(node_id, plan.voters)
-        self.replica = self._open_replica(directory)
+        self._node_id = config.integer("broker.id")
+        self.replica = self._open_replica(directory, Membership.among(self._node_id, plan.voters))
         try:
-            check_start(node_id, plan.voters, self.replica)
+            check_start(self._node_id, plan.voters, self.replica)
             check_configured_cluster_id(config, committed_cluster_id(self.replica.database.tree), directory)
         except StartError:
             self.replica.database.storage.close()
@@ -119,39 +121,38 @@ class QuorumVoter:
                 " majority until all voters are up",
                 directory,
             )
-        voters = plan.voters
-        server_id = plan.server_id
-        recorded = recorded_voters(self.replica, voters)
-        if required_voters(node_id, member_of(self.replica), ids_of(recorded), running=()):
-            voters = recorded
-            server_id = ids_of(voters).index(node_id) + 1
-            self._membership = Membership.among(node_id, voters)
-            self.replica.switch_membership(self._membership.encode())
-        self._addresses = tuple(each.address for each in voters)
-        servers = {
-            position: ServerAddress(
-                voter.host,
-                voter.port,
-                voter.port,
-                f"voter {voter}" if voter.id is None else f"node {voter.id}",
-            )
-            for position, voter in enumerate(voters, 1)
-        }
-        tick_ms = max(int(plan.settings["zookeeper.session.timeout.ms"]) // TICKS_PER_SESSION, 1)
-        limits = Limits(
-            tick_ms=tick_ms,
+        self._limits = Limits(
+            tick_ms=max(int(plan.settings["zookeeper.session.timeout.ms"]) // TICKS_PER_SESSION, 1),
             max_connections_per_ip=0,
             max_operations=MAX_OPERATIONS,
             extra_commands=status_command(lambda: self.status(trio.current_time())),
         )
-        self._ensemble = EnsembleConfig(server_id, servers, TIMEOUTS, limits)
+        self._participation = Participation(plan.voters, plan.server_id)
+        self._change = VoterChange(self._node_id, plan, self.replica)
+        self._choose_voters()
 
-    def _open_replica(self, directory: str) -> Replica:
+    @property
+    def peer(self) -> QuorumPeer | None:
+        """The server of the current list, once `run` has started it."""
+        return self._participation.peer
+
+    @property
+    def voters(self) -> tuple[Voter, ...]:
+        """The list that this voter runs."""
+        return self._participation.voters
+
+    def _choose_voters(self) -> None:
+        """Prepare the replica for the list to run next. No peer may be running."""
+        voters = self._change.voters = self._change.choose()
+        if voters != self.voters:
+            self.replica.switch_membership(Membership.among(self._node_id, voters).encode())
+            self._participation = Participation(voters, ids_of(voters).index(self._node_id) + 1)
+
+    def _open_replica(self, directory: str, membership: Membership) -> Replica:
         try:
             with open_errors(directory):
                 open_own = partial(open_database, directory, self._world, "always")
                 files = self._world.files.private()
-                membership = self._membership
                 return Replica(
                     files,
                     open_own,
@@ -169,17 +170,17 @@ class QuorumVoter:
 
     def _identity(self) -> PeerIdentity:
         replica = self.replica
-        server_id = self._ensemble.server_id
+        voters, server_id, _ = self._participation
         return PeerIdentity(
             server_id,
-            self._membership.node_id,
-            self._membership.voters,
+            self._node_id,
+            ids_of(voters),
             committed_cluster_id(replica.database.tree) or self._expected_cluster_id,
             replica.directory_id,
-            self._addresses[server_id - 1],
+            voters[server_id - 1].address,
             is_member=not replica.is_provisional,
             recorded=read_voter_set(replica.database.tree),
-            addresses=self._addresses,
+            addresses=tuple(each.address for each in voters),
             member_of=member_of(replica),
         )
 
@@ -189,42 +190,61 @@ class QuorumVoter:
         Args:
             now: The time on the voter's event loop. Without it, the result has no times.
         """
-        peer = self.peer
+        participation = self._participation
         replica = self.replica
-        own_id = self._ensemble.server_id
-        if peer is None:
-            return QuorumStatus(UNATTACHED, UNKNOWN, replica.current_epoch, replica.last_zxid, UNKNOWN)
-        server = peer.status()
+        change = self._change.status
+        if participation.peer is None:
+            return QuorumStatus(
+                UNATTACHED, UNKNOWN, replica.current_epoch, replica.last_zxid, UNKNOWN, change=change
+            )
+        server = participation.peer.status()
         now_ms = self._world.clock.now_ms()
-        voters = dict(enumerate(self.known_voters(), 1))
+        voters = dict(enumerate(self._known_voters(participation), 1))
 
         def wall_ms(at: float | None) -> int:
             return UNKNOWN if now is None or at is None else now_ms - round((now - at) * 1000)
 
-        for server_id, each in server.followers.items():
-            times = wall_ms(each.heard_at), wall_ms(each.caught_up_at)
-            voters[server_id] = VoterStatus(*voters[server_id][:2], each.zxid, *times, each.is_in_sync)
-        voters[own_id] = VoterStatus(*voters[own_id][:2], server.last_zxid, now_ms, now_ms, True)
+        for server_id, follower in server.followers.items():
+            voters[server_id] = voters[server_id]._replace(
+                zxid=follower.zxid,
+                heard_ms=wall_ms(follower.heard_at),
+                caught_up_ms=wall_ms(follower.caught_up_at),
+                is_in_sync=follower.is_in_sync,
+            )
+        voters[participation.server_id] = voters[participation.server_id]._replace(
+            zxid=server.last_zxid, heard_ms=now_ms, caught_up_ms=now_ms, is_in_sync=True
+        )
+        leader = VoterStatus(UNKNOWN) if server.leader is None else voters[server.leader]
         return QuorumStatus(
-            server.state,
-            UNKNOWN if server.leader is None else voters[server.leader].node_id,
-            server.epoch,
-            server.last_zxid,
-            server.committed_zxid,
-            tuple(voters.values()) if server.state == LEADER else (),
+            state=server.state,
+            leader_id=leader.node_id,
+            epoch=server.epoch,
+            last_zxid=server.last_zxid,
+            committed_zxid=server.committed_zxid,
+            voters=tuple(voters.values()) if server.state == LEADER else (),
+            leader_address=leader.address,
+            change=change,
         )
 
     def known_voters(self) -> list[VoterStatus]:
-        """Return the node ID and the directory ID of each voter, as far as this node knows them."""
-        node_ids = [*self._membership.voters]
-        node_ids[self._ensemble.server_id - 1] = self._membership.node_id
+        """Return the node ID, the directory ID and the address of each voter, as far as this node knows them."""
+        return self._known_voters(self._participation)
+
+    def _known_voters(self, participation: Participation) -> list[VoterStatus]:
+        node_ids = [*ids_of(participation.voters)]
+        node_ids[participation.server_id - 1] = self._node_id
         recorded = read_voter_set(self.replica.database.tree)
         keys = () if recorded is None else recorded.voters
-        if len(keys) == len(node_ids) and all(
+        is_recorded = len(keys) == len(node_ids) and all(
             node_id in (None, key.node_id) for node_id, key in zip(node_ids, keys, strict=True)
-        ):
-            return [VoterStatus(key.node_id, key.directory_id) for key in keys]
-        return [VoterStatus(UNKNOWN if each is None else each) for each in node_ids]
+        )
+        if is_recorded:
+            known = [VoterStatus(key.node_id, key.directory_id) for key in keys]
+        else:
+            known = [VoterStatus(UNKNOWN if each is None else each) for each in node_ids]
+        return [
+            each._replace(address=str(voter)) for each, voter in zip(known, participation.voters, strict=True)
+        ]
 
     async def run(self) -> OSError | None:
         """Take part in the quorum until cancelled, or until a flush fails and its error is returned. Raise StartError."""
@@ -232,14 +252,16 @@ class QuorumVoter:
         replica = self.replica
         poller = self._world.network.new_poller(self._world.clock)
         worker = self._world.threads.worker(poller)
-        port = SharedPort(network.listeners)
+        port = SharedPort(network.listeners, self._limits.extra_commands)
+        reject = partial(reject_client, self._limits)
         crashes = CrashDetector(self._world.network)
 
         async def serve(server: QuorumServer | None) -> None:
             if server is None:
-                await trio.serve_listeners(partial(reject_client, self._ensemble.limits), [port.clients])
+                await trio.serve_listeners(reject, [port.clients])
             else:
-                is_restored = peer.is_leader and replica.is_copy and replica.is_provisional
+                is_leader = self.peer is not None and self.peer.is_leader
+                is_restored = is_leader and replica.is_copy and replica.is_provisional
                 if is_restored and start_after_restore(replica.database):
                     logger.warning(
                         "The quorum has formed from backups, of which this node's is the newest; each partition gets a"
@@ -251,16 +273,16 @@ class QuorumVoter:
         io = PeerIo(
             partial(network.connect_peer, poller), partial(self._polled, poller), serve, start_blocking
         )
-        peer = self.peer = QuorumPeer(self._ensemble, replica, io, self._identity)
         try:
-            async with peer.announcing_shutdown(), trio.open_nursery() as nursery:
+            async with announcing_shutdown(self._announce_shutdown), trio.open_nursery() as nursery:
                 nursery.start_soon(poller.run)
                 nursery.start_soon(network.run, poller, lambda: replica.database.tree)
                 nursery.start_soon(port.run)
-                nursery.start_soon(
-                    self._world.network.resolver.keep_current, lambda: network.plan.voter_hosts
-                )
-                await peer.run(port.election, port.quorum)
+                nursery.start_soon(trio.serve_listeners, reject, [port.commands])
+                nursery.start_soon(self._world.network.resolver.keep_current, self._change.hosts)
+                while replica.database.failure is None:
+                    await self._run_peer(io, port)
+                    self._choose_voters()
                 nursery.cancel_scope.cancel()
         except* StoreOpenError as group:
             raise StartError(describe(group), ExitCode.DATAERR) from None
@@ -271,10 +293,32 @@ class QuorumVoter:
             network.close()
         return replica.database.failure
 
+    async def _run_peer(self, io: PeerIo, port: SharedPort) -> None:
+        """Run the current list until this voter must switch to another, or until a flush fails."""
+        voters, server_id, _ = self._participation
+        servers = {position: _server_address(each) for position, each in enumerate(voters, 1)}
+        config = EnsembleConfig(server_id, servers, TIMEOUTS, self._limits)
+        peer = QuorumPeer(config, self.replica, io, self._identity)
+        self._participation = Participation(voters, server_id, peer)
+
+        async def stop_at_switch() -> None:
+            await self._change.wait_for_switch(io.connect, lambda: peer.status().leader is not None)
+            peer.announce_shutdown()
+            nursery.cancel_scope.cancel()
+
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(stop_at_switch)
+            await peer.run(port.election, port.quorum, self._change.must_switch)
+            nursery.cancel_scope.cancel()
+
+    def _announce_shutdown(self) -> None:
+        if self.peer is not None:
+            self.peer.announce_shutdown()
+
     async def others_now_ms(self) -> int | None:
         """Return the other voters' time, as `latest_voter_time_ms` does. Call this on the broker's loop."""
-        plan = self._network.plan
-        others = [each for number, each in enumerate(plan.voters, 1) if number != plan.server_id]
+        voters, server_id, _ = self._participation
+        others = [each for position, each in enumerate(voters, 1) if position != server_id]
         return await latest_voter_time_ms(self._network.connect, others)
 
     def _polled(self, poller: Poller, stream: trio.abc.Stream) -> PolledTransport:
@@ -282,6 +326,11 @@ class QuorumVoter:
         return PolledTransport(
             stream.for_poller(detach) if isinstance(stream, PeekedStream) else detach(stream), poller
         )
+
+
+def _server_address(voter: Voter) -> ServerAddress:
+    name = f"voter {voter}" if voter.id is None else f"node {voter.id}"
+    return ServerAddress(voter.host, voter.port, voter.port, name)
 
 
 def committed_cluster_id(tree: Tree) -> str | None:
@@ -344,9 +393,18 @@ class VoterStore(EnsembleStore):
 
         async with trio.open_nursery() as nursery:
             nursery.start_soon(run_voter)
+            nursery.start_soon(self._follow_voters)
             await super().run(on_new_session)
             nursery.cancel_scope.cancel()
         return failure
+
+    async def _follow_voters(self) -> None:
+        """Connect to the voters among which this node's voter is a full member, until cancelled."""
+        while True:
+            await trio.sleep(FOLLOW_VOTERS_S)
+            voters = self.voter.voters
+            if voters != self._query_leader.voters and not self.voter.replica.is_provisional:
+                self._use_voters(voters)
 
 
 def set_aside_standalone_metadata(

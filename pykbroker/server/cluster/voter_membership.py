@@ -51,9 +51,17 @@ def ids_of(voters: Sequence[Voter]) -> NodeIds:
 
 
 def member_of(replica: Replica) -> NodeIds:
-    """Return the voters among which a replica was last admitted, or () if it is new or has lost data since."""
+    """Return the voters among which a replica was last admitted, or () if it is new or has lost data since.
+
+    If it was admitted among addresses, the record has their node IDs. It is still provisional in a list of those IDs.
+    """
     membership = Membership.decode(replica.admitted_membership)
-    return () if membership is None else membership.voters
+    if membership is None:
+        return ()
+    record = read_voter_set(replica.database.tree) if None in membership.voters else None
+    if record is not None and membership.node_id in record.node_ids:
+        return record.node_ids
+    return membership.voters
 
 
 def recorded_voters(replica: Replica, configured: Sequence[Voter]) -> tuple[Voter, ...]:
@@ -90,12 +98,15 @@ def check_start(node_id: int, configured: Sequence[Voter], replica: Replica) -> 
         )
 
     recorded = ids_of(recorded_voters(replica, configured))
-    required = required_voters(node_id, member_of(replica), recorded, running=())
+    admitted = member_of(replica)
+    required = required_voters(node_id, admitted, recorded, running=())
     if required == ():
         raise StartError(
             f"{directory} belongs to a former voter that was interrupted while it joined the quorum again; delete it,"
             " and this node copies the metadata from the other voters",
             ExitCode.CONFIG,
         )
-    if required is None and (reason := find_unsafe_change(ids_of(configured), {node_id: stored.voters})):
+    # A copy counts as empty in a change, but its settings can still be checked against the list that it had.
+    previous = admitted or stored.voters
+    if required is None and (reason := find_unsafe_change(ids_of(configured), {node_id: previous})):
         raise StartError(f"{directory}: {reason}. {TAKE_BACK}", ExitCode.CONFIG)

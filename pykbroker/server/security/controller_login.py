@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable
 
     from pykbroker.config.broker import BrokerConfig
-    from pykbroker.config.kraft_quorum import QuorumPlan, Voter
+    from pykbroker.config.kraft_quorum import QuorumPlan
     from pykbroker.machine.world import World
     from pykbroker.server.peers.secure_network import Authenticate
 
@@ -42,7 +42,6 @@ class ControllerLogin:
 
     def __init__(self, config: BrokerConfig, plan: QuorumPlan, world: World) -> None:
         self._world = world
-        self._voters = plan.voters
         self._client_id = f"node-{config.integer('broker.id')}-{world.clock.random_bytes(16).hex()}"
         self._sessions: dict[
             tuple[str, int], SaslSession
@@ -67,21 +66,27 @@ class ControllerLogin:
     async def renew(self, connect: Callable[[str, int], Awaitable[trio.abc.Stream]]) -> None:
         """Renew the sessions until cancelled. `connect` must authenticate with this login."""
 
-        async def renew_with(voter: Voter) -> None:
+        async def renew_with(address: tuple[str, int]) -> None:
             while True:
                 await trio.sleep(CHECK_INTERVAL_S)
-                session = self._sessions.get((voter.host, voter.port))
-                if session is None or not session.needs_renewal() or session.has_expired():
+                session = self._sessions[address]
+                if not session.needs_renewal() or session.has_expired():
                     continue
                 # The voter logs a rejection, and closes this node's connections when the session expires.
                 with suppress(OSError), trio.move_on_after(RENEWAL_TIMEOUT_S):
-                    await trio.aclose_forcefully(await connect(voter.host, voter.port))
-                if self._sessions[voter.host, voter.port] is session:
+                    await trio.aclose_forcefully(await connect(*address))
+                if self._sessions[address] is session:
                     await trio.sleep(RETRY_S)
 
+        # The voters can change, so this follows the sessions and not the settings.
+        renewed: set[tuple[str, int]] = set()
         async with trio.open_nursery() as nursery:
-            for voter in self._voters:
-                nursery.start_soon(renew_with, voter)
+            while True:
+                for address in self._sessions.copy():
+                    if address not in renewed:
+                        renewed.add(address)
+                        nursery.start_soon(renew_with, address)
+                await trio.sleep(CHECK_INTERVAL_S)
 
 
 def outgoing_mechanism(config: BrokerConfig, plan: QuorumPlan) -> str:

@@ -1,4 +1,4 @@
-"""Three voters use Kerberos on their inter-broker and controller listeners, while tickets expire and the key changes."""
+"""Voters use Kerberos on their inter-broker and controller listeners, while tickets expire, and keys and voters change."""
 
 from __future__ import annotations
 
@@ -15,6 +15,7 @@ from pykbroker.testing.kdc import Kdc
 from pykbroker_conformance.harness.process import free_port
 from tests.support.kerberos import needs_kerberos
 from tests.support.processes.process import ServerProcess, start_together
+from tests.support.waiting import eventually
 
 pytestmark = needs_kerberos
 
@@ -59,19 +60,50 @@ def write(producer):
     return message.offset()
 
 
+def kerberos_environment(kdc, keytab, tmp_path):
+    jaas = tmp_path / "jaas.conf"
+    jaas.write_text(
+        f'KafkaServer {{ {KERBEROS_MODULE} required useKeyTab=true keyTab="{keytab}" principal="{PRINCIPAL}"; }};'
+    )
+    return {
+        "KAFKA_OPTS": f"-Djava.security.auth.login.config={jaas} -Djava.security.krb5.conf={kdc.config}",
+        "KRB5CCNAME": f"FILE:{tmp_path}/own.cache",
+        "KRB5RCACHEDIR": kdc.folder,
+    }
+
+
+@pytest.mark.slower
+def test_voter_is_added(tmp_path):
+    ports = {node: free_port() for node in (1, 2, 3)}
+
+    def configure(node, voters):
+        settings = node_settings(node, {each: ports[each] for each in voters})
+        (tmp_path / f"{node}.properties").write_text(
+            "".join(f"{name}={value}\n" for name, value in settings.items())
+        )
+
+    with closing(Kdc("NODES.TEST", LIFETIME_S)) as kdc, ExitStack() as stack:
+        environ = kerberos_environment(kdc, kdc.add_service("nodes", PRINCIPAL), tmp_path)
+        nodes = []
+        for node in ports:
+            configure(node, (1, 2, 3) if node == 3 else (1, 2))
+            arguments = "--config", str(tmp_path / f"{node}.properties")
+            server = ServerProcess(tmp_path / str(node), *arguments, environ=environ, default_options=False)
+            nodes.append(stack.enter_context(server))
+        start_together(*nodes[:2])
+        nodes[2].start()
+        configure(1, ports)
+        configure(2, ports)
+        eventually(lambda: all("they are 1,2,3" in each.err for each in nodes[:2]))
+        assert write(Producer({"bootstrap.servers": nodes[0].bootstrap})) == 0
+        assert not any(each.log_lines("ERROR") for each in nodes)
+
+
 @pytest.mark.slower
 def test_no_write_fails_through_two_ticket_lifetimes_and_a_rotation(tmp_path):
     with closing(Kdc("NODES.TEST", LIFETIME_S)) as kdc, ExitStack() as stack:
         keytab = kdc.add_service("nodes", PRINCIPAL)
-        jaas = tmp_path / "jaas.conf"
-        jaas.write_text(
-            f'KafkaServer {{ {KERBEROS_MODULE} required useKeyTab=true keyTab="{keytab}" principal="{PRINCIPAL}"; }};'
-        )
-        environ = {
-            "KAFKA_OPTS": f"-Djava.security.auth.login.config={jaas} -Djava.security.krb5.conf={kdc.config}",
-            "KRB5CCNAME": f"FILE:{tmp_path}/own.cache",
-            "KRB5RCACHEDIR": kdc.folder,
-        }
+        environ = kerberos_environment(kdc, keytab, tmp_path)
         voters = {node: free_port() for node in (1, 2, 3)}
         nodes = [
             stack.enter_context(

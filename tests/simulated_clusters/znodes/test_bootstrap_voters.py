@@ -84,7 +84,7 @@ async def test_replacing_a_majority_forms_no_quorum(
     await nodes.stop_all()
     nodes.overrides |= servers(0, 3, 4)
     await run_without_quorum(nodes, 0, 3, 4)
-    assert any("the settings remove 2 of the 3 voters (0,1,2)" in each for each in caplog.messages)
+    assert any("the voters 0,1,2" in each and "the settings remove 2" in each for each in caplog.messages)
     nodes.overrides |= servers(0, 1, 2)
     await nodes.start(0, 1)
 
@@ -153,3 +153,19 @@ async def test_member_of_an_earlier_release_stays_a_member(nodes: VotingCluster)
         nodes.host(each).disk.unlink("/data/zk/version-2/directoryId")
     await nodes.start(0, 1)
     assert nodes.host(0).disk.read(MEMBERSHIP).endswith(b"addresses=b0:9093,b1:9093,b2:9093\n")
+
+
+@on_voting_cluster(servers(0, 1, 2))
+async def test_dead_voter_is_replaced_with_a_list_of_node_ids(nodes: VotingCluster) -> None:
+    await nodes.create_topic("t")
+    nodes.kill(2)
+    nodes.edit_voters((0, 1, 3), on=(0, 1, 3))
+    await nodes.start(3)
+    await nodes.stop(0)
+    await nodes.stop(1)
+    await nodes.start(0, 1)
+    await nodes.wait_for_voters(0, 1, 3)
+    assert await nodes.brokers[0].store.exists("/brokers/topics/t")
+    nodes.edit_voters((0, 1, 2, 3), on=(0, 1, 2, 3))
+    await nodes.start(2)  # Its directory still has the addresses.
+    await nodes.wait_for_voters(0, 1, 2, 3)

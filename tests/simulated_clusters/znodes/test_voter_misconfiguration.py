@@ -118,9 +118,9 @@ async def test_wrong_voter_list_is_logged_and_can_be_corrected(
     nodes.node_overrides[2] = voter_settings(0, 2)
     await nodes.start(2)
     await trio.sleep(50)
-    assert sum(
-        "Rejecting node 2" in each and "it has the voters 0,2, but" in each for each in caplog.messages
-    ) in (1, 2)
+    warnings = [each.getMessage() for each in caplog.records if each.levelname == "WARNING"]
+    assert sum("from 0,1,2 to 0,2 is pending: node 0 has the voters 0,1,2" in each for each in warnings) == 1
+    assert nodes.voter(2).status().leader_id != -1
     await nodes.stop(2)
     nodes.node_overrides.clear()
     await nodes.start(2)
@@ -130,11 +130,11 @@ async def test_wrong_voter_list_is_logged_and_can_be_corrected(
 
 
 async def change_voters(nodes: VotingCluster, *ids: int) -> None:
-    """Follow the manual: stop the voters, change the list everywhere, and start all voters of the new list."""
+    """Stop the voters, change the list everywhere, and start all voters of the new list."""
     await nodes.stop_all()
     nodes.overrides |= voter_settings(*ids)
     await nodes.start(*ids)
-    await nodes.wait_until(lambda: not any(nodes.voter(each).replica.is_provisional for each in ids))
+    await nodes.wait_for_voters(*ids)
 
 
 @on_voting_cluster()
@@ -188,7 +188,7 @@ async def test_voters_that_missed_their_admission_form_no_second_quorum(nodes: V
 
 
 @pytest.mark.parametrize(
-    ("ids", "message"), [((0, 3, 4), "remove 2 of the 3 voters"), ((0,), "one of several voters")]
+    ("ids", "message"), [((0, 3, 4), "voters 0,1,2.*the settings remove 2"), ((0,), "one of several voters")]
 )
 @on_voting_cluster()
 async def test_removing_a_majority_of_the_voters_stops_startup(

@@ -13,8 +13,9 @@ import trio
 
 from pykbroker.assembly.broker import Broker
 from pykbroker.config.broker import BrokerConfig
-from pykbroker.config.kraft_quorum import plan_quorum_role
+from pykbroker.config.kraft_quorum import VOTERS, Voter, parse_voters, plan_quorum_role
 from pykbroker.server.cluster.voter import QuorumVoter, VoterStore
+from pykbroker.server.cluster.voter_membership import member_of
 from pykbroker.testing.simulated.world import MemoryWorld
 from tests.support.world.broker import create_broker
 from tests.support.world.cluster import UNLIMITED_RETENTION, Cluster
@@ -41,6 +42,7 @@ class VotingCluster(Cluster):
         self.overrides: dict[str, str] = {}
         self.node_overrides: dict[int, dict[str, str]] = {}
         self._replicas: list[Replica] = []
+        self._edited_voters: dict[int, tuple[Voter, ...]] = {}
 
     async def start_store(self) -> None:
         """Do nothing, because the voters start with their brokers."""
@@ -57,7 +59,27 @@ class VotingCluster(Cluster):
         given = {key: value.replace("{id}", str(broker_id)) for key, value in given.items()}
         plan = plan_quorum_role(BrokerConfig(given))
         assert plan is not None
+        self._edited_voters[broker_id] = plan.voters
+
+        async def read_voters() -> tuple[Voter, ...]:
+            return self._edited_voters[broker_id]
+
+        plan = plan._replace(read_voters=read_voters)
         return create_broker(self.host(broker_id), given | plan.settings, self.paths, quorum=plan)
+
+    def edit_voters(self, voters: Sequence[int], on: Sequence[int]) -> None:
+        """Put a list into the settings files of some nodes, which may be running."""
+        settings = voter_settings(*voters)
+        for node in on:
+            self.node_overrides[node] = self.node_overrides.get(node, {}) | settings
+            self._edited_voters[node] = parse_voters(VOTERS, settings[VOTERS])
+
+    async def wait_for_voters(self, *ids: int) -> None:
+        """Wait until these nodes are the full members of a list of their own."""
+        replicas = [self.voter(each).replica for each in ids]
+        await self.wait_until(
+            lambda: all(member_of(each) == ids and not each.is_provisional for each in replicas)
+        )
 
     def voter(self, broker_id: int) -> QuorumVoter:
         store = self.alive[broker_id].metadata_store

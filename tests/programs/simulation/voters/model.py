@@ -1,8 +1,8 @@
 """An exhaustive model of voter changes: python -m tests.programs.simulation.voters.model NODES.
 
 Any node may run any list of two or more voters that the rules allow, at any time. That covers edits, restarts, switches and
-returns. A term is one step, and may end after any voters have adopted its epoch, logged the record, or been admitted. One disk
-may be lost. The model checks that each leader has the last committed write.
+returns. A term is one step, and may end after any voters have adopted its epoch, logged the record, or been admitted. One
+disk may be lost. The model checks that each leader has the last committed write.
 
 The rules are the product's own functions. The search is in C++ (model.cpp), because five nodes have millions of states.
 It renames the nodes after each step, so their numbers in a trace hold for one state only.

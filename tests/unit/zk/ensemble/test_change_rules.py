@@ -25,7 +25,6 @@ ADDRESSES = None, None, None
         (4, (), OLD, NEW, None),
         (3, OLD, NEW, (1, 2, 3, 4), (1, 2, 3, 4)),
         (3, OLD, NEW, (), ()),
-        (1, ADDRESSES, (3, 1, 2), (), (3, 1, 2)),
     ],
 )
 def test_record_of_another_list_binds_a_voter_with_data(node_id, member_of, recorded, running, required):
@@ -53,12 +52,12 @@ def test_change_that_keeps_a_majority_is_safe(voters, member_of):
 @pytest.mark.parametrize(
     ("voters", "member_of", "reason"),
     [
-        ((1, 4, 5), {1: OLD}, "remove 2 of the 3 voters (1,2,3) that node 1"),
-        (OLD, {1: (1, 2, 3, 4, 5, 6)}, "remove 3 of the 6 voters"),
-        ((1, 3), {1: (1, 2)}, "remove 1 of the 2 voters"),
-        (NEW, {1: (), 2: OLD, 4: ()}, "node 1 lost the metadata"),
-        (NEW, {1: (), 2: OLD, 4: NEW}, "node 1 lost the metadata"),
-        ((None, None), {1: (None,) * 5}, "remove 3 of the 5 voters"),
+        ((1, 4, 5), {1: OLD}, "node 1 was admitted among the voters 1,2,3, of which more than half"),
+        (OLD, {1: (1, 2, 3, 4, 5, 6)}, "remove 3"),
+        ((1, 3), {1: (1, 2)}, "remove 1"),
+        (NEW, {1: (), 2: OLD, 4: ()}, "node 1 has lost its metadata"),
+        (NEW, {1: (), 2: OLD, 4: NEW}, "node 1 has lost its metadata"),
+        ((None, None), {1: (None,) * 5}, "remove 3"),
     ],
 )
 def test_change_that_keeps_no_majority_is_unsafe(voters, member_of, reason):
@@ -75,15 +74,14 @@ def identity(node_id, member_of, recorded):
 
 
 @pytest.mark.parametrize("own_member_of", [(), NEW], ids=["new voter", "former voter of the list"])
-@pytest.mark.parametrize(
-    ("recorded", "advice"), [(OLD, "Restore the previous list"), (NEW, "pykbroker recover")]
-)
-async def test_voter_rejects_the_peer_that_completes_an_unsafe_change(own_member_of, recorded, advice):
+@pytest.mark.parametrize(("recorded", "advice"), [(OLD, "Restore that list"), (NEW, "pykbroker recover")])
+async def test_leader_forms_no_quorum_in_an_unsafe_change(caplog, own_member_of, recorded, advice):
     verifier = PeerVerifier(lambda: identity(4, own_member_of, NEW))
-    verifier.verify(2, identity(2, OLD, recorded).encode())
-    with pytest.raises(IdentityMismatch, match=f"node 1 lost the metadata.*{advice}"):
-        verifier.verify(1, identity(1, (), ()).encode())
-    verifier.verify(1, identity(1, OLD, recorded).encode())
+    remaining = identity(2, OLD, recorded).encode()
+    verifier.verify_change([identity(1, OLD, recorded).encode(), remaining])
+    with pytest.raises(IdentityMismatch, match="node 1 has lost its metadata"):
+        verifier.verify_change([identity(1, (), ()).encode(), remaining])
+    assert advice in caplog.text
 
 
 def admitted_disk():
