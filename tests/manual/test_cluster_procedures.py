@@ -12,6 +12,7 @@ import pytest
 
 from tests.support.processes.documented_cluster import (
     BOOTSTRAP,
+    METRICS,
     cluster_settings,
     consumed_values,
     produce,
@@ -23,6 +24,7 @@ pytestmark = [
     pytest.mark.timeout(600),
     pytest.mark.skipif(not (shutil.which("bash") and shutil.which("curl")), reason="needs bash and curl"),
 ]
+CHANGE = "Add, remove or replace voters"
 
 
 @pytest.fixture
@@ -53,14 +55,77 @@ def test_one_broker_grows_into_a_cluster(machines: Machines) -> None:
 
 
 @pytest.mark.slower
-def test_voters_are_added_removed_and_replaced(machines: Machines) -> None:
+def test_disk_and_voter_are_replaced(machines: Machines) -> None:
     start_cluster(machines, cluster_settings())
     machines.follow("quorum.md", "Replace a voter's disk")
     machines.follow("operations.md", "Replace a failed disk")
-    for title in "Add voters", "Remove voters", "Replace a voter":
-        machines.follow("quorum.md", title)
+    check, *start_new, edit, wait = steps_of("quorum.md", CHANGE)[:6]
+    for step in check, *start_new, edit._replace(machines=["a"]):
+        machines.perform(step)
+    pending = "The change of the voters from 1,2,3 to 1,2,4 is pending: node 2 has the voters 1,2,3"
+    describe = f"pykbroker kafka-metadata-quorum {BOOTSTRAP} describe"
+    machines.run("a", f"{describe} --status", [f"PendingChange: {pending}"])
+    machines.run("a", f"{describe} --replication 2>&1 >/dev/null", [pending])
+    machines.run("b", "curl -sf localhost:9308/health", ["the broker is healthy, ...", pending])
+    for step in edit._replace(machines=["b"]), wait, *steps_of("quorum.md", CHANGE)[6:]:
+        machines.perform(step)
     produce(machines, "second")
     assert consumed_values(machines) == ["first", "second"]
+
+
+def block_a_recorded_change(machines: Machines) -> None:
+    """Make it look as if node 1 had missed its admission after 1,2,9 became 1,2,3, and empty the metadata of node 2."""
+    machines.stop("a", "b", "c")
+    membership = machines.home("a") / "lib/log/__cluster_metadata-0/zk/version-2/membership"
+    membership.write_text("node.id=1\nvoters=1,2,9\n")
+    shutil.rmtree(machines.home("b") / "lib/log/__cluster_metadata-0")
+    for name in "abc":
+        machines.start(name)
+
+
+@pytest.mark.slower
+@pytest.mark.parametrize("role", ["broker", "controller"])
+def test_blocked_change_is_recovered_and_the_quorum_grows_again(tmp_path: Path, role: str) -> None:
+    with closing(Machines(tmp_path)) as machines:
+        settings = cluster_settings()
+        if role == "broker":
+            start_cluster(machines, settings)
+        else:
+            start_dedicated_controllers(machines, settings)
+        broker = "a" if role == "broker" else "d"
+        block_a_recorded_change(machines)
+        machines.run("a", "curl -s localhost:9308/health", ["...`pykbroker recover --config FILE`..."])
+
+        machines.follow("quorum.md", "Continue with one voter")
+        machines.start("b")
+        machines.start("c")
+        machines.run("a", "mv server.properties.old server.properties")
+        machines.stop("a")
+        machines.start("a")
+        for name in "abc":
+            machines.run(name, "curl -s localhost:9308/health", [f"the {role} is healthy, ..."])
+        machines.run(broker, "curl -s localhost:9308/health", ["the broker is healthy, ..."])
+        machines.run(
+            broker, f"pykbroker consume orders --stop-at-end --bootstrap-server {broker}:9092", ["first"]
+        )
+
+
+def start_dedicated_controllers(machines: Machines, settings: str) -> None:
+    """Start three controllers and a broker on `d`, and write a record."""
+    common = (
+        re.sub(r"(?m)^(node.id|process.roles|.*listeners|.*replica.*|.*isr)=.*\n", "", settings) + METRICS
+    )
+    for node_id, name in enumerate("abcd", 1):
+        role, listener = (
+            ("broker", "PLAINTEXT://d:9092") if name == "d" else ("controller", "CONTROLLER://:9093")
+        )
+        own = f"node.id={node_id}\nprocess.roles={role}\nlisteners={listener}\n"
+        (machines.home(name) / "server.properties").write_text(own + common)
+        machines.start(name)
+    for name in "abcd":
+        machines.run(name, "curl -s localhost:9308/health", ["the ... is healthy, ..."])
+    machines.run("d", "pykbroker topic create orders --bootstrap-server d:9092")
+    produce(machines, "first", "--bootstrap-server d:9092")
 
 
 @pytest.mark.parametrize("store", ["log/__cluster_metadata-0/zk", "log.zk"])

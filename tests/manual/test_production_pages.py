@@ -31,6 +31,8 @@ from tests.support.waiting import DEADLINE_S
 
 DEPLOY = DOCS / "deploy"
 NODES = (1, 2, 3)
+SPARE_NODE = 4
+MACHINES = (*NODES, SPARE_NODE)
 RELEASES = dict(
     re.findall(r"^\| (\d+\.\d+\.\d+) \| ([0-9a-f]{8}) \|$", (DOCS / "compatibility.md").read_text(), re.M)
 )
@@ -58,10 +60,10 @@ class SystemdNodes:
         with ExitStack() as held:
             self.ports = {
                 (node, port): held.enter_context(socket.create_server(("127.0.0.1", 0))).getsockname()[1]
-                for node in NODES
+                for node in MACHINES
                 for port in (9092, 9093, 9308)
             }
-        for node in NODES:
+        for node in MACHINES:
             (self.home(node) / "etc").mkdir(parents=True)
             (self.home(node) / "docs" / "deploy").mkdir(parents=True)
             text = (DEPLOY / "server.properties").read_text()
@@ -121,7 +123,7 @@ class SystemdNodes:
         }
 
     def kill(self) -> None:
-        for node in NODES:
+        for node in MACHINES:
             if not (self.home(node) / "exited").exists():
                 with suppress(FileNotFoundError):
                     subprocess.run(
@@ -256,6 +258,74 @@ def test_installation_and_rotations_lose_no_write(tmp_path: Path) -> None:
         assert stored_numbers(machines.client_settings(new.ca)) == list(range(len(latencies)))
         print(f"{len(latencies)} writes, none failed; the slowest took {max(latencies):.1f} s")
         for node in NODES:
+            assert not re.findall(r".*(?: ERROR |Traceback|Ignoring).*", machines.journal(node))
+    finally:
+        machines.kill()
+
+
+def copy_in_transactions(settings: dict[str, str], stopped: threading.Event) -> tuple[int, int]:
+    """Copy records as a member of a group until stopped. Return the numbers of transactions and of rebalances."""
+    assignments = []
+    consumer = Consumer(
+        {**settings, "group.id": "copy", "auto.offset.reset": "earliest", "enable.auto.commit": False}
+    )
+    consumer.subscribe(["orders"], on_assign=lambda *each: assignments.append(each))
+    producer = Producer({**settings, "transactional.id": "copy"})
+    producer.init_transactions(DEADLINE_S)
+    transactions = 0
+    while not stopped.is_set():
+        if messages := consumer.consume(10, 0.2):
+            producer.begin_transaction()
+            for message in messages:
+                producer.produce("copies", message.value())
+            offsets = consumer.position(consumer.assignment())
+            producer.send_offsets_to_transaction(offsets, consumer.consumer_group_metadata(), DEADLINE_S)
+            producer.commit_transaction(DEADLINE_S)
+            transactions += 1
+    consumer.close()
+    return transactions, len(assignments)
+
+
+@pytest.mark.slower
+@needs_linux_tools
+def test_voter_is_replaced_without_an_error_or_a_failed_transaction(tmp_path: Path) -> None:
+    machines = SystemdNodes(tmp_path)
+    certificates = create_certificates(str(tmp_path / "tls"))
+    edit = "sed -i 's/3@kafka3.example.com:9093/4@kafka4.example.com:9093/' etc/server.properties"
+    voters = "pykbroker kafka-metadata-quorum describe --replication | cut -f1 | tail -n +2 | sort | xargs"
+    stopped = threading.Event()
+    latencies: list[float] = []
+    try:
+        install(machines, certificates)
+        machines.shell("pykbroker topic create copies", 1)
+        settings = machines.client_settings(certificates.ca)
+        with producing(settings, latencies), ThreadPoolExecutor(1) as pool:
+            copier = pool.submit(copy_in_transactions, settings, stopped)
+            try:
+                machines.shell("pykbroker consume copies --max-messages 1", 1)
+                files = "docs/deploy/server.properties ../1/node.properties ../1/node.pem ../1/trusted.pem"
+                machines.shell(f"cp {files} etc; {edit}; systemctl start pykbroker", SPARE_NODE)
+                machines.shell(edit, 1)
+                machines.shell(edit, 2)
+                machines.shell(f'until [ "$({voters})" = "1 2 4" ]; do sleep 0.5; done', 1)
+                machines.shell(
+                    "pykbroker reassign drain 3 --execute",
+                    1,
+                )
+                machines.shell('kill "$(cat pid)"; until [ -e exited ]; do sleep 0.1; done', 3)
+                for node in 1, 2, SPARE_NODE:
+                    machines.shell("until curl -sf localhost:9308/health; do sleep 0.5; done", node)
+            finally:
+                stopped.set()
+        transactions, rebalances = copier.result()
+        assert transactions > 0
+        assert stored_numbers(settings) == list(range(len(latencies)))
+        copies = machines.shell("pykbroker consume copies --stop-at-end", 1).split()
+        assert len(copies) == len({*copies})
+        print(
+            f"{len(latencies)} writes, the slowest in {max(latencies):.1f} s; {transactions=}, {rebalances=}"
+        )
+        for node in MACHINES:
             assert not re.findall(r".*(?: ERROR |Traceback|Ignoring).*", machines.journal(node))
     finally:
         machines.kill()

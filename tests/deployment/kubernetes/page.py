@@ -164,6 +164,16 @@ def test_cluster_scales_to_five_brokers_and_back(installation):
     installation.shell(f"admin topic delete {small_topics} --yes")
 
 
+def test_voters_grow_to_five_and_shrink_again(installation):
+    installation.follow(section(PAGE, "Scale out"))
+    with installation.under_load("the growth of the quorum"):
+        installation.follow(section(PAGE, "From three voters to five"))
+    with installation.under_load("the shrinking of the quorum"):
+        installation.follow(section(PAGE, "From five voters to three"))
+    assert " ERROR " not in installation.shell("kubectl -n kafka logs -l app=pykbroker --tail=-1")
+    installation.follow(section(PAGE, "Scale in"))
+
+
 def test_pod_catches_up_on_a_new_volume(installation):
     former_volume = installation.values_of("pvc", "spec.volumeName")[1]
     with installation.under_load("the volume's replacement"):

@@ -102,14 +102,18 @@ class Machines:
         """Start a server without waiting for it, as `systemctl start` does."""
         home = self.home(machine)
         if not arguments:
-            settings = self.localize(machine, (home / "server.properties").read_text())
-            (home / "local.properties").write_text(settings)
+            self._write_local_settings(machine)
             arguments = "serve", "--config", "local.properties"
         command, *options = (self.localize(machine, each) for each in arguments)
         self._processes[machine] = server = ServerProcess(
             home, *options, command=command, environ=self.server_environment(machine), default_options=False
         )
         self._ready_pipes.callback(os.close, server.launch())
+
+    def _write_local_settings(self, machine: str) -> None:
+        home = self.home(machine)
+        (home / "local.new").write_text(self.localize(machine, (home / "server.properties").read_text()))
+        (home / "local.new").replace(home / "local.properties")
 
     def server_environment(self, machine: str) -> dict[str, str]:
         return {}
@@ -153,6 +157,8 @@ class Machines:
                 check=False,
             )
             if result.returncode == 0 and matches(expected or [], result.stdout):
+                if "server.properties" in command:  # A running voter rereads its list.
+                    self._write_local_settings(machine)
                 return result.stdout
             if not expected or not all(each.is_running for each in self._processes.values()):
                 break
