@@ -17,6 +17,7 @@ from confluent_kafka.admin import (
     NewTopic,
     TopicMetadata,
 )
+from fairness import warm_page_cache
 from peers import Target
 from procfs import CpuMeter
 
@@ -131,6 +132,7 @@ def produce_and_consume(
     """Produce to a fresh topic and consume it, calling `wait_until_idle` before each step."""
     with fresh_topic(target) as topic:
         wait_until_idle()
+        warm_page_cache(count, size)
         produced = produce(target, topic, count, size)
         wait_until_idle()
         return produced, consume(target, topic, count)

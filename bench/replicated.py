@@ -21,6 +21,7 @@ from functools import partial
 from pathlib import Path
 
 from clients import Figures, fresh_topic, one_message, produce
+from fairness import in_order_of_round, warm_page_cache
 from peers import Target
 from procfs import cpu_s, resident_mb, wait_until_idle
 from table import Results, Row, render
@@ -108,6 +109,7 @@ def start(name: str, folder: Path) -> Figures:
 
 def produce_to_fresh_topic(target: Target, count: int, size: int) -> Figures:
     with fresh_topic(target, PARTITIONS, REPLICAS) as topic:
+        warm_page_cache(REPLICAS * count, size)
         return produce(target, topic, count, size, PARTITIONS)
 
 
@@ -136,7 +138,7 @@ def measure(
             targets.append(Target(name, cluster.bootstrap, None, processes(cluster)))
         for round_number in range(-arguments.warm_up, arguments.rounds):
             for name, work in measures(kinds, arguments.scale).items():
-                for target in targets:
+                for target in in_order_of_round(targets, round_number):
                     if round_number >= 0:
                         wait_until_idle(*(pid for each in targets for pid in each.pids))
                     figures = work(target)

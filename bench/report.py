@@ -105,13 +105,19 @@ def failover_table(is_trial: bool) -> str:
 def partitions_table(is_trial: bool) -> str:
     counts = [10] if is_trial else idle_partitions.IDLE_COUNTS
     results = Results([f"{count:,} idle partitions" for count in counts])
-    for column, count in zip(results.brokers, counts, strict=True):
-        results.add(idle_partitions.MEASURE, column, idle_partitions.measure("pykbroker", count))
+    for _ in range(1 if is_trial else 3):
+        for column, count in zip(results.brokers, counts, strict=True):
+            results.add(idle_partitions.MEASURE, column, idle_partitions.measure("pykbroker", count))
     return render_medians(results, idle_partitions.ROWS, results.brokers)
 
 
 def scaling_table(is_trial: bool) -> str:
-    results = scale_out.measure([3, 4, 3], partitions=30, megabytes=1) if is_trial else scale_out.measure()
+    if is_trial:
+        results = scale_out.measure([3, 4, 3], partitions=30, megabytes=1)
+    else:
+        # The sizes end where they begin, so they can be repeated for three rounds.
+        first, *steps = scale_out.SIZES
+        results = scale_out.measure([first, *steps * 3])
     return render_medians(results, scale_out.ROWS, results.brokers)
 
 

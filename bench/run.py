@@ -24,6 +24,7 @@ import procfs
 import python_build
 import start
 from clients import Figures, one_message, produce_and_consume, transactions
+from fairness import in_order_of_round
 from idle_consumer import PARTITION_COUNTS, one_active_partition
 from peers import Target
 from services import DURATION_S, WORKLOADS, run_workload
@@ -160,18 +161,17 @@ def measure_all(
     most_reps: int,
     rows: list[Row] = ROWS,
 ) -> None:
-    """Run the measurements that `rows` need, rotating the order of the brokers. A failure is only recorded."""
+    """Run the measurements that `rows` need, in a changing order of the brokers. A failure is only recorded."""
     wait_until_idle = partial(procfs.wait_until_idle, *(pid for target in targets for pid in target.pids))
     wait_until_idle()
     for round_number in range(-KAFKA_WARM_UP_ROUNDS, max(reps, most_reps)):
         warm_up = round_number < 0
-        first = round_number % len(targets)
         for name, work in measures(kinds, scale, wait_until_idle):
             if not any(row.measure.endswith(name) for row in rows):
                 continue
             if round_number >= reps and is_settled(results, name):
                 continue
-            for target in targets[first:] + targets[:first]:
+            for target in in_order_of_round(targets, round_number):
                 if round_number < -WARM_UP_ROUNDS and target.name != "kafka":
                     continue
                 label = "warm-up" if warm_up else f"round {round_number + 1}"
@@ -191,7 +191,7 @@ def measure_starts(names: list[str], results: Results, reps: int, most_reps: int
     for round_number in range(-1, max(reps, most_reps)):
         if round_number >= reps and is_settled(results, "start"):
             return
-        for name in names:
+        for name in in_order_of_round(names, round_number):
             print(f"starting {name}", file=sys.stderr, flush=True)
             try:
                 figures = start.measure(name)

@@ -8,6 +8,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from clients import TIMEOUT_S, Figures, fresh_topic
+from fairness import warm_page_cache
 from peers import Target
 from procfs import CpuMeter
 
@@ -31,6 +32,8 @@ def throughput(
                 action, brokers=target.bootstrap, topic=topic, records=count, size=size
             )
             wait_until_idle()
+            if action == "produce":
+                warm_page_cache(count, size)
             meter = CpuMeter(*target.pids)
             output = subprocess.check_output(command, timeout=TIMEOUT_S)
             figures[f"{action} {name}"] = {"rate": json.loads(output)["rate"], "cpu_us": meter.us_per(count)}

@@ -5,6 +5,8 @@ from __future__ import annotations
 import re
 import subprocess
 import sys
+from collections import Counter
+from itertools import pairwise
 from runpy import run_path
 
 import pytest
@@ -51,6 +53,15 @@ finally:
 )
 def test_more_rounds_tolerate_more_outliers(rounds: list[float], is_stable: bool) -> None:
     assert run_path(str(BENCH / "table.py"))["is_median_stable"](rounds) is is_stable
+
+
+def test_each_broker_precedes_each_other_one_as_often_as_it_follows_it() -> None:
+    in_order_of_round = run_path(str(BENCH / "fairness.py"))["in_order_of_round"]
+    orders = [in_order_of_round("abcd", number) for number in range(24)]
+    assert all(sorted(order) == list("abcd") for order in orders)
+    neighbors = Counter(pair for order in orders for pair in pairwise(order))
+    assert len(neighbors) == 12
+    assert all(count == neighbors[second, first] for (first, second), count in neighbors.items())
 
 
 def test_report_replaces_only_the_named_table(monkeypatch: pytest.MonkeyPatch) -> None:
