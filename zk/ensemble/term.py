@@ -1,7 +1,39 @@
 """One attempt of a server to lead or to follow: the I/O around the ZAB state machines (leader.py, follower.py).
 
-The first failure ends a term. All clients and peers are then disconnected, because this server cannot know what the others
-decide in the meantime. Only the replica outlives a term.
+The state machines do no I/O, so that they can be tested exhaustively. Each packet or tick makes them return a list of
+*effects*, such as "write this epoch to the disk" and "send this acknowledgement". A `Term` feeds them, and performs their
+effects. Its difficulty is that the disk is slow and the order matters: a peer must never learn of something that a power
+cut can take back.
+
+An election starts a term, which then passes through these phases:
+
+    phase            begins with               transactions are                 clients are
+    connecting       `run`                     none                             rejected
+    synchronizing    the first packet          logged, and flushed together     rejected
+    flushing         the effect AdoptEpoch     flushed as they are logged       rejected
+    serving          the effect Serve          the same                         served
+    ended            the first failure         none                             disconnected
+
+In any phase, the term is also *paused* while one of the DURABLE_EFFECTS waits for the disk in a worker thread.
+
+Invariants:
+
+1. The effects of a packet are performed in order. The rest of the list waits for a durable effect, and no packet of any
+   link is processed meanwhile, because the state machine already acts as if all of the list had happened.
+2. A state machine learns that a transaction is durable only from `synced`. So no acknowledgement precedes its flush. One
+   flush runs at a time, and covers everything that was logged before it began.
+3. Committed metadata is never discarded without a copy. If the leader's history lacks some, the tree is quarantined first.
+4. The first failure ends the term: an error of the disk, the loss of the leader, or a leader's resignation. All clients
+   and peers are then disconnected, because this server cannot know what the others decide in the meantime. The loss of
+   one follower only closes its link.
+5. Only the replica outlives a term. The next one begins with a flush and new state machines, so nothing needs to be undone.
+
+Example: server 3 returns after a crash, and follows server 1, which leads epoch 5. Its log ends with a proposal of epoch
+4 that was never committed. LEADER_INFO returns the effects AcceptEpoch and Send, so the term pauses, writes the epoch,
+sends ACK_EPOCH and resumes. TRUNC removes the proposal, in another pause and without a quarantine. The missing
+transactions are logged as they arrive. NEW_LEADER returns AdoptEpoch, which flushes them all before the acknowledgement
+leaves. After UP_TO_DATE the server serves clients, until server 1 is silent for too long. Then `run` returns, and the
+next election begins.
 """
 
 from __future__ import annotations
@@ -142,7 +174,8 @@ class Term:
             self.lacked_quorum = self.leader is not None and not self.leader.is_quorum_connected
             for link in self._links():
                 link.close()
-            self.leader = self._follower = None
+            self.leader = None
+            self._follower = None
             self._is_flushing = False
             self._replica.database.unobserve(self)
 
@@ -173,7 +206,8 @@ class Term:
 
     async def _lead(self, on_started: Callable[[], None]) -> None:
         identity = self._verifier.own_identity
-        leader = self.leader = Leader(self._config, self._replica, trio.current_time(), identity)
+        leader = Leader(self._config, self._replica, trio.current_time(), identity)
+        self.leader = leader
         on_started()
         while True:
             await trio.sleep(self._config.timeouts.tick_s / 2)
@@ -199,6 +233,7 @@ class Term:
             link = self._open_link(stream, on_packet)
         except OSError:  # The follower has already disconnected.
             return
+
         learner = leader.add_learner(link, trio.current_time())
         try:
             await link.run(self._replica.database.run_blocking)
@@ -234,7 +269,8 @@ class Term:
 
     async def _follow(self, on_started: Callable[[], None]) -> None:
         stream = await self._connect_to_leader()
-        follower = self._follower = Follower(self._config.server_id, self._replica)
+        follower = Follower(self._config.server_id, self._replica)
+        self._follower = follower
 
         def on_packet(packet: Packet | bytes) -> None:
             if self._nursery.cancel_scope.cancel_called:
@@ -244,7 +280,8 @@ class Term:
                 self._verifier.verify_dialed(self._leader_id, packet.attribute(packets.IDENTITY))
             self._perform(follower.receive(packet))
 
-        link = self._leader_link = self._open_link(stream, on_packet)
+        link = self._open_link(stream, on_packet)
+        self._leader_link = link
         on_started()
         self._nursery.start_soon(self._watch_leader, link, follower)
         self._perform(follower.start(self._verifier.own_identity()))
@@ -334,6 +371,7 @@ class Term:
                 await self._write(partial(replica.install_snapshot, effect.zxid, effect.snapshot))
             else:
                 self._perform_one(effect)
+
         self._is_paused = False
         for link in self._links():
             link.resume()
@@ -346,6 +384,7 @@ class Term:
             replica.has_lost_commits = True
         elif not is_foreign:
             return
+
         await self._write(lambda: paths.append(replica.quarantine()))
         logger.error(
             "Discarding committed metadata: the history of the quorum leader (%s) differs from this node's, which ends at"
@@ -389,9 +428,8 @@ class Term:
         if isinstance(effect, effects.Send):
             self._send(effect.data, effect.to)
         elif isinstance(effect, effects.Append):
-            (self._server if isinstance(self._server, FollowerServer) else database).append_and_apply(
-                effect.txn
-            )
+            target = self._server if isinstance(self._server, FollowerServer) else database
+            target.append_and_apply(effect.txn)
             if not self._is_flushing:
                 # The term does not observe the database yet, so `applied` was not called.
                 self._replica.cache(effect.txn.zxid, database.storage.last_txn)
@@ -479,13 +517,16 @@ class Term:
         config = self._config
         leader = self.leader
         self._on_serving(epoch)
+
         # A standalone server derives other session passwords (`QuorumServer.password`), so no client can resume.
         was_standalone = database.tree.zxid >> 32 == 0
         if database.tree.zxid < epoch << 32:
             database.begin_epoch(epoch)
             database.commit(epoch << 32)
+
         node = database.tree.nodes[CONFIG_PATH]  # Each server reports its own configuration.
         database.tree.nodes[CONFIG_PATH] = node._replace(data=_format_configuration(config))
+
         arguments = database, config.server_id, config.limits
         if leader is None:
             self._server = FollowerServer(*arguments, lambda packet: self._send(pack(packet)))
@@ -494,6 +535,7 @@ class Term:
         self._nursery.start_soon(self._run_database)
         self._nursery.start_soon(self._record_commits)
         self._nursery.start_soon(self._io.serve, self._server)
+
         if leader is None:
             logger.info("Following %s as quorum leader in epoch %d", config.name_of(self._leader_id), epoch)
         else:

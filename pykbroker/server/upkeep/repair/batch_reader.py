@@ -1,5 +1,17 @@
 """A partition's batches in offset order, each from any replica that has it intact.
 
+A repair builds a new log from these batches. No single source may be enough, because several replicas can be damaged at
+different offsets. And no source can simply be trusted: it may be corrupt too, may have diverged, or may have compacted
+other records than the rest. So the reader checks every batch, and turns to the next *source* when one is rejected.
+
+It asks the local log first, except at the damaged offsets. Then it asks the source of the last batch, the replicas
+without a damage marker, and the rest, in each group the ISR members first. If none has a usable batch, `read` raises
+UnobtainableBatch with the reason of each.
+
+The reader of a compacted topic has two states. While it has a *gap source*, which is one unmarked ISR member, it asks
+that one first and accepts its gaps. The first batch from any other source ends this state permanently, and so does a
+restart of the gap source.
+
 Invariants:
 
 1. A batch has a valid checksum. That does not cover its leader epoch, which must be the one that the local log has
@@ -7,13 +19,18 @@ Invariants:
 2. Where the local log cannot know the epoch, the batch comes from that log or from an ISR member. See below.
 3. No offset is absent, between the batches or within one. Replicas compact at different times, so a mix of compacted
    sources could keep a value and lose its tombstone.
-4. As the only exception, gaps are allowed while every batch so far has come from the *gap source*: one unmarked ISR member
-   of a compacted topic. It keeps its tombstones while this replica is marked (log_cleaner.py).
+4. As the only exception, gaps are allowed while every batch so far has come from the gap source. It keeps its tombstones
+   while this replica is marked (log_cleaner.py).
 
-A log that was copied with gaps knows each epoch only from its first surviving batch. Example: epoch 2 began at offset 100,
-but compaction had removed offsets 100 to 379, so the copy has recorded epoch 0 up to offset 379. A less compacted replica
-then rightly returns epoch 2 for offset 100. Such a later epoch is accepted only if no replica has a batch with the recorded
-one, and only up to the next recorded epoch.
+Example: broker 1 has the offsets 0 to 999 of a topic that is not compacted, and 400 to 499 are damaged. The reader takes
+0 to 399 from the local log, and 400 to 449 from broker 2, whose next batch has a wrong checksum. Broker 3 supplies that
+batch, and what else is usable in its response. After that, the reader returns to the local log if the offset is above
+499. Had broker 3 been down, the repair would have failed at offset 450 and changed nothing.
+
+A log that was copied with gaps knows each epoch only from its first surviving batch. Suppose that epoch 2 began at offset
+100, but compaction had removed offsets 100 to 379, so the copy has recorded epoch 0 up to offset 379. A less compacted
+replica then rightly returns epoch 2 for offset 100. Such a later epoch is accepted only if no replica has a batch with
+the recorded one, and only up to the next recorded epoch.
 """
 
 from __future__ import annotations
@@ -84,6 +101,7 @@ class BatchReader:
                 return await self._take(self._source, self._unread)
             except RejectedBatch:
                 self._unread = memoryview(b"")
+
         offset = self.offset
         gap_source = self._gap_source
         problems: dict[int, str] = {}
@@ -111,6 +129,8 @@ class BatchReader:
                         f" {problems[gap_source.id]}"
                     )
                 return batches
+
+        # No replica has the recorded epoch, so the earliest of the later ones is accepted.
         if later_epochs:
             self._later_epoch = min(later_epochs)
             return await self.read()
@@ -124,10 +144,12 @@ class BatchReader:
         candidates.sort(
             key=lambda each: (each != self._source, sources.is_marked(each), not sources.is_in_sync(each))
         )
+
         if self.offset in self._log.damage.offsets:
             candidates.append(own_id)
         else:
             candidates.insert(0, own_id)
+        # The gap source goes first, except for the records that have arrived since the reader began.
         if self.offset < self._initial_end_offset:
             candidates.sort(key=self._may_have_gaps, reverse=True)
         return candidates
@@ -176,6 +198,7 @@ class BatchReader:
                 if position == 0:
                     raise
                 break
+
             self.has_gaps |= self._has_gap(header)
             self.offset = header.next_offset
             position += header.size
