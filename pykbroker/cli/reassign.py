@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from pykbroker.cli.client_options import CLUSTER, OUTPUT, Cluster
 from pykbroker.cli.command_tree import command_group
 from pykbroker.cli.options import argument, flag, option
+from pykbroker.cli.progress import Progress
 from pykbroker.cli.reassigning import plans
 from pykbroker.cli.reassigning.delays import format_partitions
 from pykbroker.cli.reassigning.mover import Mover, unfinished_moves
@@ -22,9 +23,11 @@ from pykbroker.cli.reassigning.throttle import Throttle
 from pykbroker.cli.replica_placement import Assignment
 from pykbroker.cli.tables import print_line, print_lines, print_rows
 from pykbroker.client import reassignment_requests
+from pykbroker.client.cluster import RETRY_BACKOFF_S
 from pykbroker.client.config_requests import BROKER, alter_configs, describe_configs
 from pykbroker.client.errors import CommandError, print_notice
 from pykbroker.client.topic_lookup import require_topics
+from pykbroker.machine import system
 from pykbroker.text.words import parse_list
 
 CORDON_SETTING = "cordoned.log.dirs"
@@ -158,10 +161,7 @@ def move(
     brokers: str | None = option("N,...", "The IDs of the target brokers. [all that are not cordoned]"),
     replicas: int | None = option("N", "The new replication factor. [unchanged]", minimum=1),
     execute: bool = flag("Start the reassignment. Without this, only show the plan."),
-    wait: bool = flag(
-        "With --execute, move a few partitions at a time, wait for all, and elect their preferred leaders."
-        " --throttle implies this."
-    ),
+    wait: bool = flag("With --execute, wait until the reassignment completes."),
     throttle: int | None = THROTTLE,
     output: str = OUTPUT,
     cluster: Cluster = CLUSTER,
@@ -169,6 +169,7 @@ def move(
     """Spread the replicas of topics evenly over brokers.
 
     It moves as few replicas as possible, counts the other topics as load, and respects racks if all target brokers have one.
+    It starts all moves at once. With --throttle, it works like `balance` instead, and always waits.
     """
     require_topics(cluster, topics)
     snapshot = read_snapshot(cluster)
@@ -189,17 +190,29 @@ def move(
         for (topic, index), target in moves.items()
     ]
     print_rows(rows, output)
-    if execute and (wait or throttle is not None):
+    if execute and throttle is not None:
         disks = read_reachable_disks(cluster, snapshot.brokers, list(plan))
         Mover(cluster, snapshot, disks, plan, throttle).run()
         print_notice("The reassignment is complete." if unfinished_moves(snapshot, plan) else NOTHING_TO_MOVE)
     elif not moves:
         print_notice(NOTHING_TO_MOVE)
     elif execute:
+        # Scripts rely on the brokers to complete every move, even if the wait is interrupted.
         reassignment_requests.alter_reassignments(cluster, moves)
-        print_notice("The reassignment has started; `pykbroker reassign list` shows its progress.")
+        if wait:
+            wait_for_reassignments(cluster, moves)
+            print_notice("The reassignment is complete.")
+        else:
+            print_notice("The reassignment has started; `pykbroker reassign list` shows its progress.")
     else:
         print_notice(NOTHING_CHANGED)
+
+
+def wait_for_reassignments(cluster: Cluster, moves: Assignment) -> None:
+    with Progress() as progress:
+        while remaining := moves.keys() & reassignment_requests.list_reassignments(cluster).keys():
+            progress.update(f"{len(remaining)} of {len(moves)} partitions are still being reassigned")
+            system.time.sleep(RETRY_BACKOFF_S)
 
 
 def require_live(brokers: Sequence[int], live: Sequence[int]) -> None:

@@ -50,7 +50,7 @@ def test_apache_kafka_is_balanced_and_drained(version, cordon_notice, tmp_path, 
             line = f"produce large --partition {index} --bootstrap-server {bootstrap}"
             assert run_plain(*line.split(), stdin=records).code == 0
         operator.interrupt("reassign move large --brokers 2 --execute --throttle 1")
-        operator.run("reassign move large --brokers 0 --execute --wait")
+        operator.run("reassign move large --brokers 0 --execute --throttle 100000000")
         operator.interrupt("reassign move large --brokers 2 --execute --throttle 1")
         cluster.nodes[2].kill9()
         eventually(lambda: all(2 not in state.in_sync for state in operator.partitions().values()))

@@ -17,6 +17,7 @@ LEADER_RATE = "leader.replication.throttled.rate"
 FOLLOWER_RATE = "follower.replication.throttled.rate"
 LEADER_LIST = "leader.replication.throttled.replicas"
 FOLLOWER_LIST = "follower.replication.throttled.replicas"
+GENEROUS_THROTTLE = "--throttle 100000000"
 
 
 @pytest.fixture
@@ -194,7 +195,8 @@ def test_lasting_rejection_ends_the_command(operator, monkeypatch):
     operator.create({"orders": [[0]]})
     operator.run("config set broker 2 cordoned.log.dirs=*")
     monkeypatch.setattr(mover, "SETTLE_MS", 0)
-    assert "all cordoned" in operator.run("reassign move orders --brokers 2 --execute --wait", code=1).err
+    result = operator.run(f"reassign move orders --brokers 2 --execute {GENEROUS_THROTTLE}", code=1)
+    assert "all cordoned" in result.err
 
 
 def test_missing_permission_ends_the_command_at_once(operator, cluster):
@@ -217,7 +219,7 @@ def test_full_disk_is_reported_and_a_cancellation_ends_the_command(operator, clu
             ALTER_REASSIGNMENTS(client, {("orders", 0): None})
 
     on_notice("Waiting for orders-0: a log directory of broker 2 is full", cancel)
-    result = operator.run("reassign move orders --brokers 2 --execute --wait", code=1)
+    result = operator.run(f"reassign move orders --brokers 2 --execute {GENEROUS_THROTTLE}", code=1)
     assert "someone else has cancelled or changed the reassignment of orders-0" in result.err
     assert operator.replicas() == {0: 2}
 
@@ -235,7 +237,7 @@ def test_leader_that_cannot_be_elected_does_not_block_the_end(operator, cluster,
     operator.create({"orders": [[0, 1], [0, 1]]})
     monkeypatch.setattr(election, "RESTART_TIMEOUT_MS", 200)
     monkeypatch.setattr(election.reassignment_requests, "elect_preferred_leaders", lambda *_: None)
-    result = operator.run("reassign move orders --brokers 0,1 --execute --wait")
+    result = operator.run(f"reassign move orders --brokers 0,1 --execute {GENEROUS_THROTTLE}")
     assert "could not be elected" in result.err
 
 
@@ -268,7 +270,7 @@ def test_interrupted_command_continues_and_removes_only_its_own_throttle(operato
 
 
 @pytest.mark.parametrize(
-    "line", ["reassign cancel orders", "reassign move orders --brokers 2 --execute --wait"]
+    "line", ["reassign cancel orders", f"reassign move orders --brokers 2 --execute {GENEROUS_THROTTLE}"]
 )
 def test_throttle_limits_a_move_until_it_is_removed(operator, cluster, line):
     operator.create({"orders": [[0]], "other": [[1]]})
@@ -278,7 +280,7 @@ def test_throttle_limits_a_move_until_it_is_removed(operator, cluster, line):
     throttles = operator.throttles()
 
     # Another command leaves the throttle alone, because its partition is still moving.
-    operator.run("reassign move other --brokers 0 --execute --wait")
+    operator.run("reassign drain 1 --execute")
     assert operator.partitions()["orders", 0].is_moving
     assert operator.throttles() == throttles
 
@@ -317,7 +319,7 @@ def test_earlier_move_keeps_its_slot_and_throttle_if_the_plan_moves_it_further(
 
 
 @pytest.mark.parametrize(
-    "line", ["drain 2", "move orders --brokers 0 --wait", "move orders --brokers 1 --wait"]
+    "line", ["drain 2", *(f"move orders --brokers {broker} {GENEROUS_THROTTLE}" for broker in (0, 1))]
 )
 def test_move_to_an_unwanted_broker_is_redirected_or_reverted_at_once(operator, cluster, line):
     operator.create({"orders": [[0]]})
@@ -329,12 +331,28 @@ def test_move_to_an_unwanted_broker_is_redirected_or_reverted_at_once(operator, 
 
 
 def test_user_without_permissions_for_settings_can_move_without_a_throttle(operator, cluster):
-    operator.create({"orders": [[0]]})
+    operator.create({"orders": [[0], [0], [0]]})
     cluster.faults.on("DescribeConfigs").fail("TOPIC_AUTHORIZATION_FAILED")
-    operator.run("reassign move orders --brokers 1 --execute --wait")
+    operator.run("reassign balance --execute")
     result = operator.run("reassign move orders --brokers 2 --execute --throttle 1000", code=1)
     assert "DESCRIBE_CONFIGS" in result.err
-    assert operator.replicas() == {1: 1}
+    assert operator.replicas() == {0: 1, 1: 1, 2: 1}
+
+
+def test_interrupted_wait_of_a_move_leaves_no_partition_behind(operator, monkeypatch):
+    operator.create({"orders": [[0], [0], [0]]})
+    monkeypatch.setattr(mover, "MAX_IN_FLIGHT", 1)
+    operator.interrupt("reassign move orders --brokers 1 --execute --wait")
+    eventually(lambda: operator.replicas() == {1: 3})
+
+
+def test_wait_of_a_move_keeps_the_leaders_of_other_partitions(operator, cluster):
+    operator.create({"orders": [[0, 1]]})
+    cluster.kill(0).remove()
+    eventually(lambda: 0 in operator.partitions()["orders", 0].in_sync)
+    result = operator.run("reassign move orders --brokers 0,1 --execute --wait")
+    assert result.err == "No partition needs to be reassigned.\n"
+    assert operator.leaders() == {1: 1}
 
 
 def test_move_does_not_need_a_broker_that_it_does_not_involve(operator, cluster):

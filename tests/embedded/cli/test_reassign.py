@@ -34,7 +34,7 @@ def test_move_reassigns_a_topic(run_plain: Run, cluster: Cluster, monkeypatch: p
     planned = run_plain(*move)
     assert len(planned.json) == 2
     assert planned.err == "Nothing was changed. Add --execute to start the reassignment.\n"
-    assert run_plain(*move, "--execute", "--wait").err.endswith("The reassignment is complete.\n")
+    assert run_plain(*move, "--execute", "--wait").err == "The reassignment is complete.\n"
     assert not run_plain("reassign", "list", "--output", "json", *where).json
     (described,) = run_plain("topic", "describe", "orders", "--output", "json", *where).json
     assert [len(each["replicas"]) for each in described["partitions"]] == [2, 2]
