@@ -22,7 +22,7 @@ from pykbroker.cli.reassigning.snapshot import (
 from pykbroker.cli.reassigning.throttle import Throttle
 from pykbroker.cli.replica_placement import Assignment
 from pykbroker.cli.tables import print_line, print_lines, print_rows
-from pykbroker.client import reassignment_requests
+from pykbroker.client import TopicPartition, reassignment_requests
 from pykbroker.client.cluster import RETRY_BACKOFF_S
 from pykbroker.client.config_requests import BROKER, alter_configs, describe_configs
 from pykbroker.client.errors import CommandError, print_notice
@@ -224,13 +224,22 @@ def require_live(brokers: Sequence[int], live: Sequence[int]) -> None:
 
 @reassign.command("pykbroker reassign cancel orders")
 def cancel(topics: tuple[str, ...] = argument("TOPIC..."), cluster: Cluster = CLUSTER) -> None:
-    """Cancel the ongoing reassignments of topics, and remove their --throttle."""
+    """Cancel the ongoing reassignments of topics, and remove a --throttle that is no longer used."""
     ongoing = [tp for tp in reassignment_requests.list_reassignments(cluster) if tp[0] in topics]
     if not ongoing:
+        # The last moves of an interrupted command may have completed by themselves.
+        remove_unused_throttle(cluster)
         raise CommandError(f"no partition of {', '.join(topics)} is being reassigned")
     reassignment_requests.alter_reassignments(cluster, dict.fromkeys(ongoing))
     print_line(f"Cancelled the reassignment of {', '.join(f'{topic}-{number}' for topic, number in ongoing)}")
-    Throttle(cluster, rate=None, partitions=ongoing, notify=print_notice).remove()
+    remove_unused_throttle(cluster, ongoing)
+
+
+def remove_unused_throttle(cluster: Cluster, cancelled: Sequence[TopicPartition] = ()) -> None:
+    throttle = Throttle(cluster, rate=None, partitions=cancelled, notify=print_notice)
+    throttle.remove()
+    if throttle.has_changed_rates:
+        print_notice("Removed the throttle of an earlier command.")
 
 
 def parse_broker_ids(option: str, text: str) -> list[int]:

@@ -99,7 +99,10 @@ class Mover:
                 f"The brokers continue to move up to {pluralize(len(self._in_flight), 'partition')}."
             )
         if self._throttle.is_set:
-            self._line.notice("The throttle stays. Run the same command again to finish, and to remove it.")
+            self._line.notice(
+                "The throttle stays. Run the same command again to finish, and to remove it."
+                " To give up instead, run `pykbroker reassign cancel` with the topics."
+            )
         elif self._in_flight:
             self._line.notice("Run the same command again to finish.")
 

@@ -71,6 +71,7 @@ class Throttle:
         self._notify = notify
         self._listed: Mapping[TopicPartition, Move] = {}
         self._limited_brokers: set[int] = set()
+        self.has_changed_rates = False
 
     @property
     def is_set(self) -> bool:
@@ -154,6 +155,7 @@ class Throttle:
             if not changes:
                 break
             alter_configs(self._cluster, BROKER, str(broker), changes)
+            self.has_changed_rates = True
 
         if rate is not None and broker not in self._limited_brokers:
             for name in REPLICATION_RATE_CONFIGS:

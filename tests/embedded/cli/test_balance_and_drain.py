@@ -289,6 +289,17 @@ def test_throttle_limits_a_move_until_it_is_removed(operator, cluster, line):
     assert operator.throttles() == {}
 
 
+def test_cancel_removes_the_throttle_of_moves_that_have_completed_by_themselves(operator):
+    operator.create({"orders": [[2]]})
+    operator.interrupt(f"reassign drain 2 --execute {GENEROUS_THROTTLE}")
+    eventually(lambda: 2 not in operator.replicas())
+    assert operator.throttles()
+
+    assert "Removed the throttle" in operator.run("reassign cancel orders", code=1).err
+    assert operator.throttles() == {}
+    assert "Removed the throttle" not in operator.run("reassign cancel orders", code=1).err
+
+
 def test_earlier_move_keeps_its_slot_and_throttle_if_the_plan_moves_it_further(
     operator, cluster, monkeypatch
 ):
