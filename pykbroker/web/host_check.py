@@ -93,8 +93,10 @@ def is_from_browser(headers: Headers) -> bool:
     """Return whether a browser may have sent the request.
 
     Some browsers let a page replace the User-Agent header. But they always send Accept-Language, and over plain HTTP to a
-    foreign name they never send Sec-Fetch-Mode. The `fetch` of Node.js sends both.
+    foreign name they never send Sec-Fetch-Mode. The `fetch` of Node.js sends both. PowerShell sends neither, but its
+    User-Agent starts like that of a browser.
     """
-    if (headers.get("user-agent") or "").startswith("Mozilla/"):
+    user_agent = headers.get("user-agent") or ""
+    if user_agent.startswith("Mozilla/") and "PowerShell/" not in user_agent:
         return True
     return headers.get("accept-language") is not None and headers.get("sec-fetch-mode") is None

@@ -5,10 +5,12 @@ import pytest
 from pykbroker.web.host_check import VARIABLE, HostCheck
 
 BROWSER = {"user-agent": "Mozilla/5.0 (X11; Linux x86_64)", "accept-language": "en"}
-DISGUISED_BROWSER = {"user-agent": "curl/8.5.0", "accept-language": ""}
+POWERSHELL = "Mozilla/5.0 (Windows NT 10.0; Microsoft Windows 10.0.19045; en-US) PowerShell/7.4.1"
+DISGUISED_BROWSERS = [{"user-agent": each, "accept-language": ""} for each in ("curl/8.5.0", POWERSHELL)]
 PROGRAMS = [
     {"user-agent": "Prometheus/2.42.0"},
     {"user-agent": "node", "accept-language": "*", "sec-fetch-mode": "cors"},
+    {"user-agent": POWERSHELL},
     {},
 ]
 LOOPBACK = ["localhost", "LOCALHOST:8081", "127.0.0.1:8081", "[::1]:8081"]
@@ -36,7 +38,7 @@ def test_browser_is_served_under_a_private_or_configured_name(host):
 @pytest.mark.parametrize("host", FOREIGN)
 def test_foreign_name_is_rejected_only_for_a_browser(host):
     check = HostCheck(["registry.example.com"])
-    for headers in (BROWSER, DISGUISED_BROWSER):
+    for headers in (BROWSER, *DISGUISED_BROWSERS):
         assert VARIABLE in check.rejection(headers | {"host": host})
     for headers in PROGRAMS:
         assert check.rejection(headers | {"host": host}) is None
