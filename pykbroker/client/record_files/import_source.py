@@ -234,7 +234,7 @@ def line_chunks(
     documents = parse_as_array([line for _, line in lines])
     if documents is not None:
         yield from convert_documents(
-            zip([number for number, _ in lines], documents, strict=True), name, options
+            [*zip([number for number, _ in lines], documents, strict=True)], name, options
         )
         return
     parsed: list[NumberedValue] = []

@@ -165,3 +165,11 @@ def test_ignored_parquet_columns_are_reported_once(import_path, tmp_path):
     parquet = pytest.importorskip("pyarrow.parquet")
     parquet.write_table(pyarrow.table({"value": ["a"], "note": ["b"]}), tmp_path / "a.parquet")
     assert import_path(tmp_path / "a.parquet")[0].count("Ignoring columns") == 1
+
+
+def test_export_may_continue_with_handwritten_lines(import_path, tmp_path):
+    exported = {"partition": 0, "timestamp": 5, "timestamp_type": "CreateTime", "value": "a"}
+    handwritten = {"partition": 0, "timestamp": 1_700_000_000, "value": "b"}
+    (tmp_path / "file").write_text(f"{json.dumps(exported)}\n{json.dumps(handwritten)}\n")
+    _, stored = import_path(tmp_path / "file")
+    assert [each.timestamp_ms for each in stored] == [5, 1_700_000_000_000]
