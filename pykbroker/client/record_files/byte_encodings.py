@@ -35,6 +35,7 @@ class Origin(Enum):
 
     JSON = auto()
     CSV = auto()
+    KCAT = auto()
     SPARK_JSON = auto()
     SPARK_CSV = auto()
 

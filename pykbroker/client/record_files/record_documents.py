@@ -12,6 +12,7 @@ from pykbroker.client.record_chunks import RecordChunk, to_chunks
 from pykbroker.client.record_files.byte_encodings import DECODERS, TEXT, Origin, detect_encoding
 from pykbroker.client.record_files.csv_records import EMPTY_CELL
 from pykbroker.client.record_files.foreign_records import (
+    KCAT_FIELDS,
     SPARK_FIELD,
     is_export,
     is_from_topic,
@@ -102,6 +103,8 @@ def normalized(line: int, value: dict[str, Any], origin: Origin) -> list[Documen
     """Return the record in another tool's document, or all records in pandas' object of columns. Raise LineError."""
     if origin is Origin.JSON and SPARK_FIELD in value:
         origin = Origin.SPARK_JSON
+    elif origin is Origin.JSON and value.keys() >= KCAT_FIELDS:
+        origin = Origin.KCAT
     try:
         return [Document(line, normalize_record(row), origin) for row in rows_of_columns(value) or [value]]
     except ValueError as error:
@@ -163,7 +166,7 @@ def decode_fields(document: Document, options: ImportOptions) -> None:
         elif isinstance(cell, str) and encoding in DECODERS:
             fields[field] = decode_cell(field, cell, encoding)
         elif isinstance(cell, str) and encoding == DETECTED_TEXT and document.origin is not None:
-            check_not_replaced(fields, field, cell, field)
+            check_not_replaced(document, field, cell, field)
 
     if document.origin is None:
         return
@@ -173,7 +176,7 @@ def decode_fields(document: Document, options: ImportOptions) -> None:
         if isinstance(cell, str) and encoding in DECODERS:
             header["value"] = decode_cell("header", cell, encoding)
         elif isinstance(cell, str) and options.encodings.get("value") != TEXT:
-            check_not_replaced(fields, "header", cell, "value")
+            check_not_replaced(document, "header", cell, "value")
 
 
 def decode_cell(field: str, cell: str, encoding: str) -> object:
@@ -193,9 +196,9 @@ def check_empty_is_null(encoding: str) -> None:
         raise ValueError(f"its value is empty, which could be {meanings}; use JSON Lines instead")
 
 
-def check_not_replaced(fields: dict[str, Any], field: str, cell: str, option: str) -> None:
+def check_not_replaced(document: Document, field: str, cell: str, option: str) -> None:
     """Raise ValueError if the program that dumped a topic has replaced bytes, as rpk and Spark's casts do."""
-    if REPLACEMENT in cell and is_from_topic(fields):
+    if REPLACEMENT in cell and is_from_topic(document.fields) and document.origin is not Origin.KCAT:
         raise ValueError(
             f"its {field} has the character U+FFFD, which rpk and Spark write in place of bytes that are not UTF-8;"
             f" dump the topic with `pykbroker export`, or store the text with `pykbroker import --{option}-encoding text`"

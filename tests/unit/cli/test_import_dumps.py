@@ -173,3 +173,9 @@ def test_export_may_continue_with_handwritten_lines(import_path, tmp_path):
     (tmp_path / "file").write_text(f"{json.dumps(exported)}\n{json.dumps(handwritten)}\n")
     _, stored = import_path(tmp_path / "file")
     assert [each.timestamp_ms for each in stored] == [5, 1_700_000_000_000]
+
+
+def test_replacement_character_in_a_dump_of_kcat_is_original(import_text):
+    text = "caf\N{REPLACEMENT CHARACTER}"
+    line = {"offset": 0, "tstype": "create", "ts": 5, "headers": ["note", text], "key": text, "payload": text}
+    assert import_text(json.dumps(line, ensure_ascii=False))[1] == [text.encode()]
