@@ -85,6 +85,9 @@ class Throttle:
         live = involved.intersection(self._cluster.nodes())
         if moves == self._listed and live <= self._limited_brokers:
             return
+        if not self.is_set:
+            # The removal reads the lists of all topics. A user who may not do that must fail before anything is set.
+            describe_topic_configs(self._cluster, self._all_topics(), THROTTLED_REPLICAS_CONFIGS)
         for broker in sorted(live):
             self._set_rates(broker, self._rate)
             self._limited_brokers.add(broker)
@@ -94,8 +97,7 @@ class Throttle:
     def remove(self) -> None:
         """Remove the throttle of this run, and those that earlier runs have left."""
         try:
-            topics = [topic.name or "" for topic in all_topics(self._cluster)]
-            is_still_used = self._set_lists(topics, {})
+            is_still_used = self._set_lists(self._all_topics(), {})
             if not is_still_used:
                 self._remove_rates()
             self._limited_brokers.clear()
@@ -103,6 +105,9 @@ class Throttle:
             # A user who may not change settings can reassign partitions without a throttle.
             if self._rate is not None or not error.is_unauthorized:
                 raise
+
+    def _all_topics(self) -> list[str]:
+        return [topic.name or "" for topic in all_topics(self._cluster)]
 
     def _remove_rates(self) -> None:
         for _ in attempts(RESTART_TIMEOUT_MS):

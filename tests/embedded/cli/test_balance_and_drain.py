@@ -350,6 +350,16 @@ def test_user_without_permissions_for_settings_can_move_without_a_throttle(opera
     assert operator.replicas() == {0: 1, 1: 1, 2: 1}
 
 
+def test_throttle_is_not_set_by_a_user_who_could_not_remove_it(operator, cluster):
+    operator.create({"orders": [[0]], "other": [[1]]})
+    fault = cluster.faults.on("DescribeConfigs", topic="other").fail("TOPIC_AUTHORIZATION_FAILED")
+    result = operator.run(f"reassign move orders --brokers 2 --execute {GENEROUS_THROTTLE}", code=1)
+    assert "DESCRIBE_CONFIGS" in result.err
+    fault.remove()
+    assert operator.throttles() == {}
+    assert operator.replicas() == {0: 1, 1: 1}
+
+
 def test_interrupted_wait_of_a_move_leaves_no_partition_behind(operator, monkeypatch):
     operator.create({"orders": [[0], [0], [0]]})
     monkeypatch.setattr(mover, "MAX_IN_FLIGHT", 1)
