@@ -10,6 +10,7 @@ from pykbroker.cli.options import argument, flag, option
 from pykbroker.cli.progress import Progress
 from pykbroker.cli.reassigning import plans
 from pykbroker.cli.reassigning.delays import format_partitions
+from pykbroker.cli.reassigning.election import elect_without_waiting
 from pykbroker.cli.reassigning.mover import Mover, unfinished_moves
 from pykbroker.cli.reassigning.preview import print_preview, require_free_space
 from pykbroker.cli.reassigning.snapshot import (
@@ -161,7 +162,9 @@ def move(
     brokers: str | None = option("N,...", "The IDs of the target brokers. [all that are not cordoned]"),
     replicas: int | None = option("N", "The new replication factor. [unchanged]", minimum=1),
     execute: bool = flag("Start the reassignment. Without this, only show the plan."),
-    wait: bool = flag("With --execute, wait until the reassignment completes."),
+    wait: bool = flag(
+        "With --execute, wait for the moves, and elect the preferred leaders of those partitions."
+    ),
     throttle: int | None = THROTTLE,
     output: str = OUTPUT,
     cluster: Cluster = CLUSTER,
@@ -201,6 +204,7 @@ def move(
         reassignment_requests.alter_reassignments(cluster, moves)
         if wait:
             wait_for_reassignments(cluster, moves)
+            elect_without_waiting(cluster, list(moves))
             print_notice("The reassignment is complete.")
         else:
             print_notice("The reassignment has started; `pykbroker reassign list` shows its progress.")

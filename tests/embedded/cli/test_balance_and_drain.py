@@ -367,6 +367,15 @@ def test_interrupted_wait_of_a_move_leaves_no_partition_behind(operator, monkeyp
     eventually(lambda: operator.replicas() == {1: 3})
 
 
+def test_wait_of_a_move_elects_the_moved_partitions_but_does_not_depend_on_that(operator, cluster):
+    operator.create({"a": [[0, 1], [0, 1]], "b": [[0, 1], [0, 1]]})
+    operator.run("reassign move a --brokers 0,1 --execute --wait")
+    eventually(lambda: operator.leaders() == {0: 3, 1: 1})
+
+    cluster.faults.on("ElectLeaders").fail("UNKNOWN_SERVER_ERROR")
+    assert "were not elected" in operator.run("reassign move b --brokers 0,1 --execute --wait").err
+
+
 def test_wait_of_a_move_keeps_the_leaders_of_other_partitions(operator, cluster):
     operator.create({"orders": [[0, 1]]})
     cluster.kill(0).remove()
