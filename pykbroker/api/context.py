@@ -72,7 +72,8 @@ class Context:
         follower_progress: What the last response reported to a follower that got no fetch session.
         has_fetched_nothing: The last Fetch found no records, and included a leader that is cut off (stranded_clients.py).
         rejected_by: Such a leader, if it has rejected a request since the last Metadata request.
-        served_alone_ms: When the connection last used a partition of which this broker is the only ISR member.
+        is_served_alone: The connection has used a partition of which this broker is the only ISR member.
+        first_request_ms: The monotonic time of the connection's first request.
         quota_usage: The request's quota accounting, or None while no quotas exist.
         software: The name and version of the client software, from ApiVersions.
         warn_about_client: Logs a rate-limited warning about the client.
@@ -87,14 +88,15 @@ class Context:
         "connection",
         "correlation_id",
         "fetch_waiter",
+        "first_request_ms",
         "follower_progress",
         "has_fetched_nothing",
         "is_large",
+        "is_served_alone",
         "quota_usage",
         "recorded",
         "rejected_by",
         "request_bytes",
-        "served_alone_ms",
         "skips_idle_partitions",
         "software",
         "version",
@@ -123,7 +125,8 @@ class Context:
         self.follower_progress: dict[SessionKey, SessionPartition] | None = None
         self.has_fetched_nothing = False
         self.rejected_by: Partition | None = None
-        self.served_alone_ms: int | None = None
+        self.is_served_alone = False
+        self.first_request_ms = connection.last_active_ms
         self.quota_usage: HandlerQuotas | None = None
         self.software = ("unknown", "unknown")
         self._threads = threads

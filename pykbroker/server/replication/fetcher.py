@@ -61,6 +61,7 @@ from pykbroker.log.state.epochs import EpochEnd
 from pykbroker.machine.clock import Clock
 from pykbroker.partition_ids import TopicIdPartition
 from pykbroker.program_log import get_logger
+from pykbroker.server.cluster.crash_detection import is_refusal
 from pykbroker.server.partitions.partition import Partition
 from pykbroker.server.partitions.slow_pass import SlowPass
 from pykbroker.server.replication.fetch_session import (
@@ -133,6 +134,7 @@ class ReplicaFetcher:
     ) -> None:
         self.leader_id = leader_id
         self.is_reachable = True
+        self.is_refused = False  # The leader has refused the last connection.
         self._leader = leader
         self._replica = replica
         self._rules = rules
@@ -254,6 +256,7 @@ class ReplicaFetcher:
                 self._session.restart()
         except OSError as error:
             self._session.reset()
+            self.is_refused = is_refusal(error)
             if self.is_reachable:
                 self.is_reachable = False
                 logger.warning("Cannot fetch from leader %d; retrying: %s", self.leader_id, error)
@@ -359,6 +362,7 @@ class ReplicaFetcher:
             self._fetch_scope.deadline = FOREVER  # The next request includes the added partition.
         if not self.is_reachable:
             self.is_reachable = True
+            self.is_refused = False
             logger.info("Fetching from leader %d again", self.leader_id)
 
         self._timing.is_idle = not response.responses

@@ -105,6 +105,10 @@ class FetcherManager:
     def unreachable_leaders(self) -> list[int]:
         return sorted(filter(self.is_unreachable, self._by_leader))
 
+    def do_all_leaders_refuse(self) -> bool:
+        """Return whether this broker follows other brokers, and all of them refuse connections."""
+        return bool(self._by_leader) and all(fetcher.is_refused for fetcher, _ in self._by_leader.values())
+
     def failing_partitions(self) -> list[Partition]:
         return [each for fetcher, _ in self._by_leader.values() for each in fetcher.failing_partitions()]
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 import trio
 
-from pykbroker.api.stranded_clients import RECENT_WORK_MS
+from pykbroker.api.stranded_clients import KEEP_MS, SEARCH_MS
 from tests.support.world.client import batch_of, fetch, send_batch
 from tests.support.world.cluster import UNLIMITED_RETENTION
 from tests.support.world.decorators import on_cluster
@@ -17,7 +17,7 @@ from wire.messages.metadata import MetadataRequestTopic
 SUSPENSION_S = 15
 
 
-async def cut_off_leader(cluster):
+async def cut_off_leader(cluster, kills_others=False):
     """Isolate the leader of t-0, which has one record. That broker also leads t-3, which is empty.
 
     It continues to lead a partition that has no other replica.
@@ -27,7 +27,12 @@ async def cut_off_leader(cluster):
     await cluster.produce("t", b"backlog")
     leader = await cluster.leader("t")
     assert await cluster.leader("t", 3) == leader
-    cluster.isolate(leader)
+    if kills_others:
+        cluster.isolate_store()
+        for other in cluster.others(leader):
+            cluster.kill(other)
+    else:
+        cluster.isolate(leader)
     await trio.sleep(SUSPENSION_S)
     return leader
 
@@ -139,23 +144,45 @@ async def fetch_unreplicated(client, index, **session):
 async def poll_idle_session(client, index):
     session_id = await fetch_unreplicated(client, index, session_epoch=0)
     for epoch in range(1, 6):
-        await trio.sleep(RECENT_WORK_MS / 1000 / 2)
+        await trio.sleep(1)
         response = await client.request("Fetch", 12, session_id=session_id, session_epoch=epoch)
         assert (response.error_code, list(response.responses)) == (ErrorCode.NONE, [])
 
 
+def unreplicated_index(cluster, leader):
+    partitions = cluster.brokers[leader].metadata.image.topics["unreplicated"].partitions
+    return next(each.index for each in partitions if each.leader == leader)
+
+
+async def survives_rejection(client):
+    assert (await produce(client)).error_code == ErrorCode.NOT_LEADER_OR_FOLLOWER
+    try:
+        await reported_leader(client)
+    except trio.BrokenResourceError:
+        return False
+    return True
+
+
 @pytest.mark.parametrize("work", [write_unreplicated, fetch_unreplicated, poll_idle_session])
 @on_cluster(UNLIMITED_RETENTION, delay_s=0.001, within_s=600)
-async def test_rejected_client_stays_connected_while_it_uses_an_unreplicated_partition(cluster, work):
-    leader = await cut_off_leader(cluster)
-    partitions = cluster.brokers[leader].metadata.image.topics["unreplicated"].partitions
-    index = next(each.index for each in partitions if each.leader == leader)
+async def test_last_broker_keeps_a_client_of_an_unreplicated_partition_for_a_while(cluster, work):
+    leader = await cut_off_leader(cluster, kills_others=True)
+    index = unreplicated_index(cluster, leader)
+    async with await cluster.connect(leader) as client:
+        assert not await survives_rejection(client)
     async with await cluster.connect(leader) as client:
         await work(client, index)
-        assert (await produce(client)).error_code == ErrorCode.NOT_LEADER_OR_FOLLOWER
-        assert await reported_leader(client) == leader
+        assert await survives_rejection(client)
+        await trio.sleep(KEEP_MS / 1000)
+        await work(client, index)
+        assert not await survives_rejection(client)
 
-        await trio.sleep(RECENT_WORK_MS / 1000 + 1)
-        assert (await produce(client)).error_code == ErrorCode.NOT_LEADER_OR_FOLLOWER
-        with pytest.raises(trio.BrokenResourceError):
-            await reported_leader(client)
+
+@on_cluster(UNLIMITED_RETENTION, delay_s=0.001, within_s=600)
+async def test_client_of_an_unreplicated_partition_must_search_first_if_the_others_are_silent(cluster):
+    leader = await cut_off_leader(cluster)
+    for is_kept in False, True:
+        async with await cluster.connect(leader) as client:
+            await write_unreplicated(client, unreplicated_index(cluster, leader))
+            assert await survives_rejection(client) == is_kept
+        await trio.sleep(SEARCH_MS / 1000)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 import trio
@@ -38,6 +39,6 @@ async def test_response_with_many_topics_is_built_in_a_worker_thread(count: int)
     coordinator: Any = DeferredCoordinator(
         GroupHeartbeatResult(assignment={bytes([*divmod(i, 256)]): [0] for i in range(count)})
     )
-    pending = Context(unused, unused).call_coordinator(coordinator, "g", unused, respond, has_many_topics)
+    pending = Context(unused, Mock()).call_coordinator(coordinator, "g", unused, respond, has_many_topics)
     assert isinstance(pending, Awaitable)
     assert await pending == (count, count <= MAX_INLINE_TOPICS)
