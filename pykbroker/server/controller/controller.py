@@ -58,6 +58,7 @@ logger = get_logger(__name__)
 FIRST_REBALANCE_DELAY_S = 5.0
 PROPAGATION_TIMEOUT_S = 5.0  # How long a response waits for the other brokers to learn of the change.
 # How long a controlled shutdown is repeated for successors that do not respond. A new controller pings them after 2 s.
+# The batches count towards this time, because Docker kills a stopping container after 10 s.
 SUCCESSOR_TIMEOUT_S = 4.0
 SUCCESSOR_RETRY_S = 0.25
 
@@ -132,6 +133,8 @@ class Controller:
         self._channels: ControllerChannelManager | None = None  # This is None while the broker is alone.
         self._has_channels = trio.Event()
         self._has_other_brokers = trio.Event()
+        # The broker epoch and the time of the first batch, for each broker whose last request is still to come.
+        self._shutdown_starts: dict[int, tuple[int, float]] = {}
         metadata.subscribe(self._image_changed)
 
     @property
@@ -250,7 +253,9 @@ class Controller:
         self, broker_id: int, broker_epoch: int, batch: Collection[TopicPartition] | None = None
     ) -> list[TopicPartition]:
         """Take over a batch of a broker's partitions or all, and wait until the other brokers know the new leaders."""
-        began = trio.current_time()
+        known_epoch, began = self._shutdown_starts.pop(broker_id, (None, 0.0))
+        if known_epoch != broker_epoch:
+            began = trio.current_time()
         if self.active and self._has_other_brokers.is_set():
             # A controller that has just been elected could not tell the other brokers yet.
             with trio.move_on_after(SLOW_BATCH_S):
@@ -258,6 +263,7 @@ class Controller:
         if batch is not None:  # The broker has stopped fetching these by itself.
             deadline = trio.current_time() + SLOW_BATCH_S
             remaining = await self.state_machine.shut_down_batch(broker_id, broker_epoch, batch)
+            self._shutdown_starts[broker_id] = broker_epoch, began
             with trio.move_on_at(deadline):
                 await self._wait_propagated()
             return remaining

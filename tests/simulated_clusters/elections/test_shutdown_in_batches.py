@@ -227,6 +227,29 @@ async def test_rest_moves_at_once_when_time_runs_short(
     assert requests.sizes == [3] * batch_count + [None]
 
 
+@on_cluster(SETTINGS, delay_s=0.001)
+async def test_successor_that_hangs_after_long_batches_leaves_time_for_the_flush(
+    cluster, requests, monkeypatch
+):
+    monkeypatch.setattr(batches, "BATCHING_S_PER_PARTITION", 1)
+    stopping, successor = cluster.others(cluster.controller)
+    for number in range(30):
+        await create_topic_on(cluster, f"t{number}", stopping, successor)
+    await trio.sleep(5)
+
+    async def hang_in_the_ninth_batch():
+        if requests.sizes[-1] is not None:
+            await trio.sleep(0.6)
+        if len(requests.sizes) == 9:
+            cluster.pause(successor)
+
+    requests.before = hang_in_the_ninth_batch
+    began = trio.current_time()
+    await cluster.stop(stopping)
+    assert requests.sizes == [3] * 9 + [None]
+    assert trio.current_time() - began < 8
+
+
 @on_cluster(SETTINGS, brokers=4, delay_s=0.001)
 async def test_crash_is_handled_before_the_remaining_batches(cluster, requests):
     await cluster.create_topic("t", 40)
