@@ -28,7 +28,8 @@ Arguments = TypeVarTuple("Arguments")
 
 OnDone = Callable[[OSError | None], None]
 
-MAX_PARALLEL_THREADS = 8  # A disk merges four or more concurrent fsyncs: 7 times as fast as one by one.
+# Concurrent fsyncs share their journal commits. On a slow disk, they take half as long with 32 threads as with 8.
+MAX_PARALLEL_THREADS = 32
 
 
 class Threads(Protocol):

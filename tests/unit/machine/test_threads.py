@@ -133,3 +133,10 @@ async def test_locals_of_failed_work_are_freed_without_garbage_collection() -> N
         assert [each() for each in held] == [None]
     finally:
         gc.enable()
+
+
+def test_for_each_lets_many_calls_wait_at_once():
+    """A shutdown syncs thousands of files, and only concurrent fsyncs share a journal commit."""
+    barrier = threading.Barrier(32, timeout=DEADLINE_S)
+    WorkerThreads().for_each(lambda _: barrier.wait(), range(barrier.parties))
+    assert not barrier.broken
