@@ -12,6 +12,7 @@ from pykbroker.cli.command_tree import command
 from pykbroker.cli.options import argument, flag, option
 from pykbroker.cli.progress import Progress
 from pykbroker.cli.tables import print_json, print_line
+from pykbroker.client.errors import print_notice
 from pykbroker.errors import ExitCode, StartError
 from pykbroker.log.checkpoints import META_PROPERTIES
 from pykbroker.log.state.damage_marker import describe_offsets
@@ -53,6 +54,7 @@ def verify_logs(
     files = DiskFiles()
     paths = list_logs(files, directories)
     reports = []
+    is_marked: dict[str, bool] = {}  # by path
     mark_errors = []
     with Progress(in_logs=progress) as line:
         pacer = Pacer(line, max_rate)
@@ -66,7 +68,7 @@ def verify_logs(
             # Retention or a move could outdate the findings before the last log is verified.
             if mark and report.findings:
                 try:
-                    mark_log(files, report)
+                    is_marked[path] = mark_log(files, report)
                 except OSError as error:
                     mark_errors.append(f"cannot mark {printable_path(path)}: {error.strerror}")
     if not reports:
@@ -74,7 +76,13 @@ def verify_logs(
     if output == "json":
         print_json([report_json(report) for report in reports])
     else:
-        print_reports(reports, are_marked=mark and not mark_errors)
+        print_reports(reports, marked_count=sum(is_marked.values()))
+    for path, has_marker in is_marked.items():
+        if not has_marker:
+            print_notice(
+                f"Not marking {printable_path(path)}: an intact log can have these findings too. If the other"
+                " replicas do not share them, repair it manually"
+            )
     if mark_errors:
         raise StartError("; ".join(mark_errors), ExitCode.IOERR)
     if any(report.findings for report in reports):
@@ -154,7 +162,7 @@ def report_json(report: LogReport) -> dict[str, Any]:
     }
 
 
-def print_reports(reports: Sequence[LogReport], are_marked: bool) -> None:
+def print_reports(reports: Sequence[LogReport], marked_count: int) -> None:
     for report in reports:
         path = printable_path(report.path)
         for finding in report.findings:
@@ -167,6 +175,6 @@ def print_reports(reports: Sequence[LogReport], are_marked: bool) -> None:
     summary = ", ".join(f"{count} {status}" for status, count in sorted(counts.items()))
     print_line(f"Checked {pluralize(len(reports), 'log')}: {summary}.")
     if counts["damaged"]:
-        if are_marked:
-            print_line(f"Marked {pluralize(counts['damaged'], 'log')} for repair.")
+        if marked_count:
+            print_line(f"Marked {pluralize(marked_count, 'log')} for repair.")
         print_line("See 'Repair a damaged replica' in `pykbroker manual operations`.")

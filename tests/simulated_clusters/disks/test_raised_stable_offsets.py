@@ -6,6 +6,7 @@ import pytest
 import trio
 
 from pykbroker.log.segments.index import ABORTED_ENTRY
+from pykbroker.log.verification.marking import mark_log
 from pykbroker.log.verification.verifier import LogVerifier
 from pykbroker.server.upkeep.repair.scan_progress import read_progress
 from tests.support.world import damage
@@ -64,6 +65,8 @@ async def test_raised_stable_offset_is_marked_unless_kafka_may_have_written_it(c
 
     report = LogVerifier(disk, lambda size: None, lambda: None).verify(damage.log_path(cluster, "t"))
     assert "index" in [finding.kind for finding in report.findings]
+    assert bool(damage.markers(cluster, 0, "t")) == has_open_transaction
+    mark_log(disk, report)
     assert bool(damage.markers(cluster, 0, "t")) == has_open_transaction
 
 

@@ -113,6 +113,16 @@ def test_marker_of_the_broker_is_not_changed(run_plain, logs):
     assert names_of_markers(logs) == ["orders-1/pykbroker.damaged-3-5", "pykbroker.new-markers"]
 
 
+def test_gap_that_compaction_may_have_left_is_not_marked(run_plain, logs):
+    (logs / "meta.properties").touch()
+    (logs / "orders-1/00000000000000000005.log").write_bytes((5).to_bytes(8) + BATCH[8:])
+    result = run_plain("verify-logs", str(logs), "--mark")
+    assert result.code == 1
+    assert "Marked" not in result.out
+    assert "orders-1: an intact log can have these findings too" in result.err
+    assert names_of_markers(logs) == []
+
+
 def test_log_outside_a_log_directory_is_not_marked(run_plain, logs):
     (logs / "orders-1" / SEGMENT).write_bytes(BATCH.replace(b"value", b"valve"))
     result = run_plain("verify-logs", f"{logs}/orders-1", "--mark")
