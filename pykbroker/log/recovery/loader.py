@@ -17,7 +17,7 @@ from pykbroker.log.flushing.segment_ends import END_SUFFIX, SegmentEnds
 from pykbroker.log.flushing.truncation_marker import TruncationMarker
 from pykbroker.log.recovery.loaded_log import LoadedLog
 from pykbroker.log.recovery.log_recovery import LogRecovery
-from pykbroker.log.recovery.missing_segments import missing_offsets
+from pykbroker.log.recovery.missing_segments import missing_offsets, orphaned_indexes
 from pykbroker.log.segments import segment_swap
 from pykbroker.log.segments.batch_scan import scan_batches
 from pykbroker.log.segments.file_pool import FilePool
@@ -139,8 +139,7 @@ class LogLoader:
         first_base = loaded.segments[0].base_offset
         # Recovery truncates the log at a gap after the recovery point, and the checkpoints show a lost end.
         limit = max(first_base, min(loaded.recovery_point, loaded.segments[-1].base_offset))
-        explained = {*self._offsets_of(LOG_SUFFIX), *self._offsets_of(LOG_SUFFIX + DELETED_SUFFIX)}
-        expected = [base for base in self._offsets_of(INDEX_SUFFIX) if base < limit and base not in explained]
+        expected = sorted(base for base in orphaned_indexes(self._offsets_of) if base < limit)
         if self.start_at_shutdown is not None and self.start_at_shutdown < first_base:
             expected.append(self.start_at_shutdown)
         if not expected:

@@ -4,15 +4,28 @@ A gap in the offsets is no evidence, because the log may have been compacted, on
 
 1. The log starts later than it did at its clean shutdown.
 2. A segment's offset index exists, and no segment has its offsets. A broker renames a segment to `.log.deleted` before
-   it touches the indexes, so an interrupted deletion looks different.
+   it touches the indexes, so an interrupted deletion looks different. A complete one, such as that of compaction, can
+   leave a `.log.deleted` with the name of a live segment. It always leaves an `.index.deleted` too.
 """
 
 from __future__ import annotations
 
 from bisect import bisect_right
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 
-from pykbroker.log.segments.segment import CorruptSegmentError, LogSegment
+from pykbroker.log.segments.segment import (
+    DELETED_SUFFIX,
+    INDEX_SUFFIX,
+    LOG_SUFFIX,
+    CorruptSegmentError,
+    LogSegment,
+)
+
+
+def orphaned_indexes(offsets_of: Callable[[str], Iterable[int]]) -> set[int]:
+    """Return the base offsets to which rule 2 may apply. `offsets_of` returns those of the files with a suffix."""
+    being_deleted = {*offsets_of(LOG_SUFFIX + DELETED_SUFFIX)} - {*offsets_of(INDEX_SUFFIX + DELETED_SUFFIX)}
+    return {*offsets_of(INDEX_SUFFIX)} - {*offsets_of(LOG_SUFFIX)} - being_deleted
 
 
 def missing_offsets(segments: Sequence[LogSegment], expected: Iterable[int]) -> Iterator[range]:

@@ -764,6 +764,11 @@ class LogSegment:
 
         If this raises OSError, the next call continues where it stopped.
         """
+        # This file shows that the renames are complete (missing_segments.py). An earlier segment may have left one.
+        deleted_index = self.prefix + INDEX_SUFFIX + DELETED_SUFFIX
+        if self._files.exists(deleted_index):
+            self._files.unlink(deleted_index)
+
         renamed = []
         for suffix in SEGMENT_SUFFIXES:
             path = self.prefix + suffix
@@ -773,6 +778,11 @@ class LogSegment:
                 if not self._files.exists(path + DELETED_SUFFIX):
                     continue  # not every segment has every index
             renamed.append(path + DELETED_SUFFIX)
+
+        if deleted_index not in renamed:
+            with suppress(OSError):  # A full disk must not block a deletion.
+                self._files.open(deleted_index, create=True).close()
+                renamed.append(deleted_index)
         self.retire()
         return renamed
 

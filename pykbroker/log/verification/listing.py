@@ -9,7 +9,8 @@ from collections import defaultdict
 from pykbroker.log import checkpoints
 from pykbroker.log.directories.log_names import parse_log_name
 from pykbroker.log.flushing.segment_ends import END_SUFFIX, SegmentEnds
-from pykbroker.log.segments.segment import DELETED_SUFFIX, INDEX_SUFFIX, LOG_SUFFIX
+from pykbroker.log.recovery.missing_segments import orphaned_indexes
+from pykbroker.log.segments.segment import LOG_SUFFIX
 from pykbroker.log.segments.segment_swap import CLEANED_SUFFIX, SWAP_SUFFIX
 from pykbroker.log.state.damage_marker import DamageMarker
 from pykbroker.log.state.producers import SNAPSHOT_SUFFIX
@@ -93,7 +94,7 @@ class LogListing:
             if match := OFFSET_FILE.fullmatch(name):
                 offsets[match[2]].append(int(match[1]))
         self.bases = offsets[LOG_SUFFIX]
-        self.orphans = set(offsets[INDEX_SUFFIX]) - {*self.bases, *offsets[LOG_SUFFIX + DELETED_SUFFIX]}
+        self.orphans = orphaned_indexes(lambda suffix: offsets[suffix])
         self.marked = DamageMarker(files, path, names).offsets
         self.is_swapping = any(suffix.endswith(SWAP_SUFFIX) for suffix in offsets)
         # The cleaner checkpoint advances only at the end of a pass.

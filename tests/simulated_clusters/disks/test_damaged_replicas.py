@@ -2,17 +2,20 @@
 
 from __future__ import annotations
 
+import errno
+
 import pytest
 import trio
 
 from pykbroker.core.cluster.topics import OFFSETS_TOPIC
 from pykbroker.log.batches.validate import AppendOrigin
+from pykbroker.log.verification.verifier import LogVerifier
 from pykbroker.testing.simulated.disk import MemoryDisk
 from tests.support.scraping import get, scrape
 from tests.support.world import damage
 from tests.support.world.admin import TOPIC, alter_config, delete_records, elect_leader
 from tests.support.world.client import fetch
-from tests.support.world.damaged_topic import SETTINGS, VALUES, fill, read_all, segment
+from tests.support.world.damaged_topic import SETTINGS, VALUES, fill, read_all, replica, segment
 from tests.support.world.decorators import on_cluster
 from wire.errors import ErrorCode
 from wire.messages.offset_commit import OffsetCommitRequestPartition, OffsetCommitRequestTopic
@@ -185,6 +188,54 @@ async def test_single_broker_warns_once_of_removed_old_segments(cluster, caplog)
         await cluster.start(0)
     assert caplog.text.count("The segments of t-0 with offsets 0 to 3 were removed") == 1
     assert not damage.markers(cluster, 0, "t")
+
+
+async def compact_first_segment(cluster, has_index=True):
+    """Return the leader, whose first segment has the name of one that waits for its deletion."""
+    node = await fill(cluster)
+    if not has_index:
+        disk, path = segment(cluster, node, 0)
+        disk.unlink(path.removesuffix(".log") + ".index")
+    assert await alter_config(cluster, node, TOPIC, "t", "cleanup.policy", "compact,delete") == 0
+    await trio.sleep(5)
+    disk, path = segment(cluster, node, 0)
+    assert disk.exists(f"{path}.deleted")
+    return node
+
+
+@pytest.mark.parametrize("has_index", [True, False])
+@on_three_brokers
+async def test_removed_segment_is_noticed_just_after_its_compaction(cluster, has_index):
+    node = await compact_first_segment(cluster, has_index)
+    cluster.kill(node)
+    disk, path = segment(cluster, node, 0)
+    disk.unlink(path)
+    report = LogVerifier(disk, lambda _: None, lambda: None).verify("/data/log/t-0")
+    assert [finding.kind for finding in report.findings] == ["missing"]
+    await cluster.start(node)
+    await cluster.wait_until_in_sync("t")
+    assert damage.markers(cluster, node, "t")
+
+
+@on_three_brokers
+async def test_interrupted_deletion_just_after_a_compaction_is_no_damage(cluster, monkeypatch, caplog):
+    node = await compact_first_segment(cluster)
+    rename = MemoryDisk.rename
+
+    def rename_no_index(disk, source, target):
+        if source.endswith(".index"):
+            raise OSError(errno.EIO, "the process is killed here")
+        rename(disk, source, target)
+
+    first_segment = next(iter(replica(cluster, node).log.segments))
+    with monkeypatch.context() as patch:
+        patch.setattr(MemoryDisk, "rename", rename_no_index)
+        with pytest.raises(OSError, match="killed"):
+            first_segment.rename_to_deleted()
+    cluster.kill(node)
+    await cluster.start(node)
+    await cluster.wait_until_in_sync("t")
+    assert "is damaged" not in caplog.text
 
 
 @on_three_brokers

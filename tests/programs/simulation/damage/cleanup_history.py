@@ -123,10 +123,6 @@ class CleanupHistory(RepairHistory):
         rng = self.rng
         await self.settle()
         was_clean = await self.take_down(self.victim)
-        # With these files, a removed segment looks like an interrupted deletion (known-problems.md).
-        for path in damage.log_files(cluster, self.victim, TOPIC):
-            if path.endswith(".log.deleted"):
-                cluster.host(self.victim).disk.unlink(path)
         self.apply_damage(rng.choice(KINDS), was_clean)
         if rng.random() < 0.5:
             node = rng.choice(cluster.others(self.victim))
