@@ -108,6 +108,7 @@ SHORT_TRANSACTIONAL_IDS = {
     "transactional.id.expiration.ms": "3000",
     "transaction.remove.expired.transaction.cleanup.interval.ms": "1000",
 }
+LINK_FAULTS = ("partition", "firewall")  # They can separate two brokers that both keep their sessions.
 # Probabilities.
 STRESSES_STORAGE, HAS_FILE_FAULT, HAS_SMALL_LIMITS = 0.35, 0.5, 0.6
 HAS_SETTING, IS_COMMON, HAS_STALL, HAS_DELAY, OVERLAPS, RESTARTS = 0.3, 0.5, 0.3, 0.45, 0.3, 0.2
@@ -162,6 +163,12 @@ class Plan:
     uses_quorum: bool = False
     small_limits: tuple[str, ...] = ()
     check_rate: float = CHECK_RATE
+
+    @property
+    def has_default_lag(self) -> bool:
+        """Whether replica.lag.time.max.ms is unset, so that an unreachable follower leaves the ISR early."""
+        has_link_fault = any(each.kind in LINK_FAULTS for each in self.faults)
+        return has_link_fault and self.seed % 3 > 0 and "replica.lag.time.max.ms" not in self.settings
 
     def without(self, *removed: str) -> Plan:
         """Return the plan without these faults (by number) and clients (by name)."""

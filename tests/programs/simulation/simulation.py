@@ -184,6 +184,9 @@ class Simulation:
         self._log_at = log
         lag_s = int((SETTINGS | plan.settings)["replica.lag.time.max.ms"]) / 1000
         self._latencies = Latencies(plan.seed, plan.delay_s, plan.disk_s, lag_s)
+        self._settings = SETTINGS | plan.settings
+        if plan.has_default_lag:
+            del self._settings["replica.lag.time.max.ms"]
         self._leaders: dict[int, int] = {}  # by leader epoch
 
     @property
@@ -202,7 +205,7 @@ class Simulation:
 
     async def _main(self, world: MemoryWorld) -> int:
         make = VotingCluster.running if self._plan.uses_quorum else Cluster.running
-        async with make(world, **SETTINGS | self._plan.settings) as cluster:
+        async with make(world, **self._settings) as cluster:
             has_firewall = any(each.kind == "firewall" for each in self._plan.faults)
             has_damage = any(each.kind == "corrupt segment" for each in self._plan.faults)
             with LogCheck(cluster, has_firewall, allows_markers=has_damage), checking_wakeups(cluster):
