@@ -246,7 +246,9 @@ class FormatClient(RetryingClient):
         while True:
             if (log := await self._read_log()) is not None:
                 start, end, stored = log
-                self._check_records(start, stored)
+                # A compaction between two fetches can remove a tombstone whose earlier value was already read.
+                if not self._is_compacted:
+                    self._check_records(start, stored)
                 results = await self._look_up(end, stored)
                 # As in Kafka, a lookup finds nothing if the record with the largest timestamp is not committed yet.
                 leaders = [
@@ -257,6 +259,7 @@ class FormatClient(RetryingClient):
                 if is_committed and is_complete and log == await self._read_log():
                     break
             await trio.sleep(PAUSE_S)
+        self._check_records(start, stored)
         for lookup, found, expected in results:
             if found != expected:
                 raise InvariantViolation(f"{TOPIC}-0: {lookup} returned {found} instead of {expected}")
