@@ -48,7 +48,7 @@ groups:
         annotations:
           summary: >-
             The replica of {{ $labels.topic }}-{{ $labels.partition }} on {{ $labels.instance }} is damaged within offsets
-            {{ $labels.first_offset }} to {{ $labels.last_offset }}. See 'Repair a damaged replica' in `pykbroker manual operations`.
+            {{ $labels.first_offset }} to {{ $labels.last_offset }}. See 'Repair a damaged replica' in `pykbroker manual damaged-replicas`.
       - alert: ReplicaRepaired
         expr: max_over_time(pykbroker_log_repair_finished_timestamp_seconds[1d]) > time() - 86400
         labels: {severity: warning}

@@ -14,12 +14,14 @@ from pykbroker.installation.manual_pages import PAGES_OUTSIDE_DOCS, manual_root
 from pykbroker.text.words import closest_name
 
 INDEX = "README"
+# The upgrade notes of each release are later merged into older-versions.md.
+RELEASE_SECTION = re.compile(r"upgrade-to-\d+")
 
 
 @command(
     "pykbroker manual",
     "pykbroker manual rotation",
-    "pykbroker manual operations#replace-a-failed-disk",
+    "pykbroker manual failures#replace-a-failed-disk",
     "pykbroker manual --path",
 )
 def manual(
@@ -31,9 +33,12 @@ def manual(
     file = find_page(name)
     if path:
         click.echo(file)
-        return
-    text = file.read_text(encoding="utf-8")
-    click.echo((section(text, anchor, name) if anchor else text).encode(), nl=False)
+    elif not anchor:
+        click.echo(file.read_text(encoding="utf-8").encode(), nl=False)
+    else:
+        if RELEASE_SECTION.fullmatch(anchor) and anchor not in sections(file):
+            anchor = "upgrade-from-an-older-version"
+        click.echo(sections(find_section(file, anchor, name))[anchor].encode(), nl=False)
 
 
 def find_page(name: str) -> Path:
@@ -60,8 +65,27 @@ def find_page(name: str) -> Path:
     raise CommandError(f"the manual has no page {name}; {hint}", exit_code=2)
 
 
-def section(text: str, anchor: str, page: str) -> str:
-    """Return the section with this link anchor, including its subsections, or raise CommandError."""
+def find_section(file: Path, anchor: str, page: str) -> Path:
+    """Return the file that has a section of `file`, or raise CommandError.
+
+    Messages and runbooks keep naming a section after it has moved. So a section that its page lacks is taken from the
+    only page that has it.
+    """
+    own = sections(file)
+    if anchor in own:
+        return file
+    root = manual_root()
+    pages = [*(root / "docs").rglob("*.md"), *(root / path for path in PAGES_OUTSIDE_DOCS.values())]
+    found = [each for each in pages if anchor in sections(each)]
+    if len(found) == 1:
+        return found[0]
+    names = ", ".join(list(own)[1:])
+    raise CommandError(f"the page {page} has no section {anchor}; it has {names}", exit_code=2)
+
+
+def sections(file: Path) -> dict[str, str]:
+    """Return the text of each section, including its subsections, by its link anchor."""
+    text = file.read_text(encoding="utf-8")
     headings = [
         (found.start(), len(found[1]), re.sub(r"[^\w\- ]", "", found[2].lower()).replace(" ", "-"))
         for found in re.finditer(
@@ -69,9 +93,8 @@ def section(text: str, anchor: str, page: str) -> str:
         )  # A code block has no headings.
         if found[1]
     ]
+    texts: dict[str, str] = {}
     for index, (start, level, name) in enumerate(headings):
-        if name == anchor:
-            end = next((at for at, each, _ in headings[index + 1 :] if each <= level), len(text))
-            return text[start:end]
-    names = ", ".join(name for _, _, name in headings[1:])
-    raise CommandError(f"the page {page} has no section {anchor}; it has {names}", exit_code=2)
+        end = next((at for at, each, _ in headings[index + 1 :] if each <= level), len(text))
+        texts.setdefault(name, text[start:end])
+    return texts

@@ -65,7 +65,7 @@ def recover(
     """Recover lost topics from a stopped broker's logs.
 
     It restores the topics that the metadata no longer lists, and replaces a corrupt metadata store. Run it as the
-    broker's user, and in a cluster on every broker in turn. See `pykbroker manual operations`.
+    broker's user, and in a cluster on every broker in turn. See `pykbroker manual failures`.
     """
     program_log.configure("warning")
     settings, paths, *_ = load(config, os.environ, sets, NamedOptions(None, data_dir, None, zookeeper))

@@ -49,7 +49,7 @@ def verify_logs(
     DIR is a data directory, a log directory or a partition's directory. The broker may be running. Without --mark, the
     command changes nothing. The exit code is 0 if all logs are intact, 1 if one is damaged, and otherwise 74 if one could
     not be verified. It is also 74 if one could not be marked, and 66 if there are no logs, or if a DIR is none of these.
-    See `pykbroker manual operations`.
+    See `pykbroker manual damaged-replicas`.
     """
     files = DiskFiles()
     paths = list_logs(files, directories)
@@ -177,4 +177,4 @@ def print_reports(reports: Sequence[LogReport], marked_count: int) -> None:
     if counts["damaged"]:
         if marked_count:
             print_line(f"Marked {pluralize(marked_count, 'log')} for repair.")
-        print_line("See 'Repair a damaged replica' in `pykbroker manual operations`.")
+        print_line("See 'Repair a damaged replica' in `pykbroker manual damaged-replicas`.")

@@ -90,7 +90,7 @@ def run(plan: ZooKeeperPlan, tls: ssl.SSLContext | None, ready_fd: int | None) -
         return run_loop(run_quorum_peer, world, plan, port, limits, tls, ready_fd)
     fix = (
         "Restore a backup, or move version-2 away and let the brokers recover their metadata"
-        " (`pykbroker manual operations`)"
+        " (`pykbroker manual failures`)"
     )
     with open_errors(plan.data_dir, fix):
         database = open_database(plan.data_dir, world, "always", log_directory=plan.log_dir)

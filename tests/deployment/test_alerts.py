@@ -137,7 +137,7 @@ def test_damage_alert_names_the_partition_the_offsets_and_the_repair(promtool):
     selector = ",".join(f'{name}="{value}"' for name, value in labels.items())
     summary = (
         "The replica of orders-2 on c:9308 is damaged within offsets 40 to 79."
-        " See 'Repair a damaged replica' in `pykbroker manual operations`."
+        " See 'Repair a damaged replica' in `pykbroker manual damaged-replicas`."
     )
     alert = {"exp_labels": labels | {"severity": "warning"}, "exp_annotations": {"summary": summary}}
     promtool(

@@ -58,7 +58,7 @@ def test_one_broker_grows_into_a_cluster(machines: Machines) -> None:
 def test_disk_and_voter_are_replaced(machines: Machines) -> None:
     start_cluster(machines, cluster_settings())
     machines.follow("quorum.md", "Replace a voter's disk")
-    machines.follow("operations.md", "Replace a failed disk")
+    machines.follow("failures.md", "Replace a failed disk")
     check, *start_new, edit, wait = steps_of("quorum.md", CHANGE)[:6]
     for step in check, *start_new, edit._replace(machines=["a"]):
         machines.perform(step)
@@ -169,7 +169,7 @@ def test_stray_logs_are_restored_on_every_broker(machines: Machines) -> None:
     for name in "abc":
         machines.run(name, "rm -r lib/log/__cluster_metadata-0 lib/log/meta.properties")
         machines.start(name)
-    *steps, check = steps_of("operations.md", "Restore stray logs")
+    *steps, check = steps_of("failures.md", "Restore stray logs")
     machines.perform(check)
     for name in "abc":
         for step in steps:

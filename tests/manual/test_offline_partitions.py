@@ -8,7 +8,7 @@ from tests.support.processes.procedures import attempts, section
 
 
 def test_offline_partition_is_recovered_as_the_manual_says(run_plain: Run) -> None:
-    page = section("durability.md", "Recover an offline partition")
+    page = section("failures.md", "Recover an offline partition")
     blocks = [each.partition("```")[0].strip().splitlines() for each in page.split("```console")[1:]]
     assert len(blocks) == 3
     with Cluster(4) as cluster:

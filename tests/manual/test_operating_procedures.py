@@ -75,7 +75,7 @@ def damage_and_repair_replica(machines: Machines) -> None:
     with segment.open("r+b") as file:
         file.seek(intact.index(b"first"))
         file.write(b"F")
-    machines.follow("operations.md", "Repair a damaged replica")
+    machines.follow("damaged-replicas.md", "Replace a replica manually")
     assert segment.read_bytes() == intact
 
 
@@ -96,7 +96,7 @@ def test_cluster_is_upgraded_operated_and_rolled_back(tmp_path: Path) -> None:
         machines.follow("older-versions.md", "Move the metadata directory")
 
         machines.follow("operations.md", "Restart a broker: controlled shutdown")
-        machines.follow("operations.md", "Replace a failed disk")
+        machines.follow("failures.md", "Replace a failed disk")
         assert (machines.home("c") / "lib/log/__cluster_metadata-0/zk").is_dir()
         damage_and_repair_replica(machines)
         machines.follow("operations.md", "Add a broker")

@@ -10,7 +10,17 @@ import pytest
 from pykbroker.cli.commands import commands
 from pykbroker.cli.manual import find_page
 
-PAGES = ["cluster", "operations", "migration", "older-versions", "durability", "troubleshooting", "zookeeper"]
+PAGES = [
+    "cluster",
+    "operations",
+    "failures",
+    "damaged-replicas",
+    "migration",
+    "older-versions",
+    "durability",
+    "troubleshooting",
+    "zookeeper",
+]
 
 
 @pytest.mark.parametrize("page", PAGES)

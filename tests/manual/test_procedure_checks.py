@@ -17,7 +17,16 @@ FAILING = "".join(f"{name}() {{ return 1; }}\n" for name in ("pykbroker", "curl"
 
 @pytest.mark.skipif(not shutil.which("bash"), reason="needs bash")
 @pytest.mark.parametrize(
-    "page", ["operations.md", "quorum.md", "backup.md", "upgrading.md", "older-versions.md"]
+    "page",
+    [
+        "operations.md",
+        "failures.md",
+        "damaged-replicas.md",
+        "quorum.md",
+        "backup.md",
+        "upgrading.md",
+        "older-versions.md",
+    ],
 )
 def test_failed_command_does_not_print_the_expected_output(page: str, tmp_path: Path) -> None:
     titles = re.findall(r"(?m)^#+ (.*)", find_page(page).read_text(encoding="utf-8"))

@@ -6,7 +6,7 @@
 3. A gap between two segments is damage unless compaction has reached it. The cleaner checkpoint shows that. A follower
    that copied a compacted log has none, so compacted batches in the segment before the gap, or in a later one, count too.
 
-docs/tools/commands.md lists the damage that it cannot find.
+docs/decisions/0017-damaged-replicas.md#what-verify-logs-cannot-find lists the damage that it cannot find.
 """
 
 from __future__ import annotations

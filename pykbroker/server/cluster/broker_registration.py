@@ -93,7 +93,7 @@ async def _prepare(store: Store, known_id: str | None, clock: Clock, configured_
         raise StartError(
             f"the log directories belong to cluster {known_id}, but the metadata belongs to cluster {cluster_id}"
             " (INCONSISTENT_CLUSTER_ID); give the broker the logs and metadata of the same cluster. If the metadata was"
-            " lost and a broker with an empty disk then created a new cluster, see `pykbroker manual operations`",
+            " lost and a broker with an empty disk then created a new cluster, see `pykbroker manual failures`",
             ExitCode.DATAERR,
         )
     if known_id is None and configured_id not in (None, cluster_id):

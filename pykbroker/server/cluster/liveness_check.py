@@ -7,6 +7,8 @@ the broker list.
 A new connection with TLS and SCRAM takes about seven round trips, which a distant or busy broker cannot finish within
 `PROBE_TIMEOUT_S`. So a probe borrows the connection that the controller's pings keep open (controller/isolation_check.py).
 It opens one of its own if there is none, or if the broker gets more time, which would delay the pings.
+
+A broker that needs more than MAX_RESPONSE_S is never confirmed. A reassignment to it then keeps the old replicas.
 """
 
 from __future__ import annotations

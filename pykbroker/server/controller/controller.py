@@ -4,6 +4,12 @@ Every broker has a `Controller`, and `active` says whether it holds the role. pa
 elections, ISRs and reassignments, topic_admin.py topics, and config_admin.py configurations. All of them write through
 one `ClusterWriter`, and channel_manager.py sends the results to the brokers.
 
+A stopping broker requests the takeover of its partitions (replication/handover.py). If their other replicas do not respond,
+the controller retries until SUCCESSOR_TIMEOUT_S after the shutdown began, and then lets the broker go with a warning.
+
+With `auto.leader.rebalance.enable`, the first preferred election is due after FIRST_REBALANCE_DELAY_S. Each one skips the
+brokers that this controller has not reached yet, because they could not learn that they lead.
+
 Kafka counterpart: KafkaController.
 """
 

@@ -38,7 +38,7 @@ logger = get_logger(__name__)
 HANDOVER_TIMEOUT_MS = 5_000
 UPDATE_INTERVAL_S = 2.0  # while a marker exists
 VERIFY_PAUSE_S = 0.1  # Throttled followers look stalled too, so this limits what is read for them.
-REPAIR = "see 'Repair a damaged replica' in `pykbroker manual operations`"
+REPAIR = "see 'Repair a damaged replica' in `pykbroker manual damaged-replicas`"
 
 Publish = Callable[[Mapping[TopicPartition, range]], Awaitable[None]]
 

@@ -9,7 +9,8 @@ retention or DeleteRecords allows to delete is removed without file.delete.delay
    (log/segments/segment_shrink.py).
 
 Deleting a log's last segment needs space for the next one, and step 3 for the copy. Each directory has a reserve for
-that, which is refilled as soon as there is free space.
+that, which is refilled as soon as there is free space. It has RESERVE_BYTES, and in a cluster also space for the last two
+fetches of a follower, up to MAX_COPY_BYTES. The metadata store has its own (zk/disk_reserve.py).
 """
 
 from __future__ import annotations

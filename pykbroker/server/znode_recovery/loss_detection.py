@@ -124,7 +124,7 @@ class MetadataRecovery:
         if await self._store.store.exists(znodes.CLUSTER_ID) is None:
             return MetadataLoss(
                 "the metadata is lost, but the logs exist (to start a new cluster instead, remove the metadata and each log"
-                " directory's meta.properties; see `pykbroker manual operations`)"
+                " directory's meta.properties; see `pykbroker manual failures`)"
             )
         noted = metadata_copy.read_count(self._log_dirs.files, self._log_dirs.owned_paths)
         progress, stat = await recovery_progress.read_progress(self._store.store)

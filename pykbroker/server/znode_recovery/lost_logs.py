@@ -246,7 +246,7 @@ class LostLogHandler:
             logger.warning(
                 "%d partitions have no leader: this broker was their only in-sync replica, and its logs are missing from"
                 " log.dirs or older than its last run (%s). If the current disk is not mounted, mount it and restart this"
-                " broker. Otherwise start the other replicas, and see `pykbroker manual durability` if they stay offline",
+                " broker. Otherwise start the other replicas, and see `pykbroker manual failures` if they stay offline",
                 len(self._leaderless),
                 format_partitions(self._leaderless),
             )

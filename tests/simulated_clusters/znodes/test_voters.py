@@ -180,7 +180,7 @@ async def test_metadata_lost_on_all_nodes_is_recovered_from_the_logs(nodes: Clus
 async def test_cluster_id_setting_recovers_from_losing_all_metadata_and_one_nodes_logs(
     nodes: Cluster, empty: int
 ) -> None:
-    """The procedure is in docs/cluster/operations.md."""
+    """The procedure is in docs/cluster/failures.md."""
     await nodes.create_topic("t")
     await nodes.produce("t", b"a")
     await trio.sleep(120)  # Each broker writes its copy of the metadata.

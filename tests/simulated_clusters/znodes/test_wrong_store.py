@@ -161,7 +161,7 @@ async def test_abandoned_store_deletes_no_topic(cluster: Cluster, is_standalone:
 @pytest.mark.parametrize("was_killed", [True, False])
 @on_cluster(UNLIMITED_RETENTION, brokers=1)
 async def test_copied_metadata_moves_in_both_directions(cluster: Cluster, was_killed: bool) -> None:
-    """This follows docs/cluster/operations.md. Startup fails only if the metadata is not copied back.
+    """This follows docs/cluster/migration.md. Startup fails only if the metadata is not copied back.
 
     After a kill, the copied files still contain the broker's session.
     """

@@ -4,6 +4,8 @@
 2. A gap without further evidence counts only if the other replicas have every record in it.
 3. EIO counts only for a bad block (scan_files.py). A disk that fails as a whole or at random may return intact.
 4. A transaction index that an Apache Kafka follower may have written does not count (index_check.py).
+
+The rate also limits the CPU time: each read, and every BATCHES_PER_PACE batches, count as at least MIN_CHARGE_BYTES.
 """
 
 from __future__ import annotations

@@ -1,4 +1,7 @@
-"""The schedule of the background scan, which visits each unmarked log that has other replicas. Kafka has no counterpart."""
+"""The schedule of the background scan, which visits each unmarked log that has other replicas. Kafka has no counterpart.
+
+A pass continues after a restart (scan_progress.py). A segment in which a client's read has met EIO is scanned at once.
+"""
 
 from __future__ import annotations
 
