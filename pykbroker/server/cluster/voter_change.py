@@ -139,10 +139,10 @@ class VoterChange:
             is_fast = self._switching_from is not None or trio.current_time() < self._fast_until
             await trio.sleep(FAST_POLL_S if is_fast else POLL_S)
             await self._read_settings()
-            if self._switching_from is None:
-                await self._poll(connect, has_leader())
-            else:
+            if self._switching_from is not None:
                 self._check_attempt()
+            elif not self.must_switch():
+                await self._poll(connect, has_leader())
 
     async def _read_settings(self) -> None:
         voters = self._in_settings
