@@ -81,13 +81,20 @@ class History:
             if node.refusal and node.id not in self._admitted[-1]:
                 node.erase()
         await trio.sleep(3)
-        bound = [each.running for each in self._nodes.values() if each.voter and each.change.is_bound]
-        latest = read_voter_set(self._latest_node().replica.database.tree).node_ids
-        for voters in dict.fromkeys((*bound[:1], latest, self._admitted[-1])):
-            if await self._quorum.settle(voters):
-                self._admitted.append(voters)
+
+        # A change can still be recorded while the operator tries another list.
+        tried = []
+        while untried := [each for each in self._lists_to_try() if each not in tried]:
+            tried.append(untried[0])
+            if await self._quorum.settle(untried[0]):
+                self._admitted.append(untried[0])
                 return True
         return False
+
+    def _lists_to_try(self):
+        bound = [each.running for each in self._nodes.values() if each.voter and each.change.is_bound]
+        latest = read_voter_set(self._latest_node().replica.database.tree).node_ids
+        return [*bound[:1], latest, self._admitted[-1]]
 
     async def _recover(self):
         """Do to the metadata what `pykbroker recover` and the growth of a single node do."""
