@@ -197,7 +197,7 @@ class Registration:
     async def renew_on_suspect_log(self, has_doubtful_log: trio.Event) -> None:
         """Start a new log incarnation and register again if a log turns out to be shorter than it was.
 
-        Once is enough: no log of the old incarnation counts as intact any more, so all of them are compared before an
+        Once is enough: no log of the old incarnation counts as trusted any more, so all of them are compared before an
         election (log/directories/log_incarnation.py).
         """
         await has_doubtful_log.wait()

@@ -263,13 +263,13 @@ def format_state(partition: PartitionImage, controller_epoch: int) -> bytes:
     if partition.reported_ends is not None and partition.leader == NO_LEADER and not partition.isr:
         ends = format_object((str(each), format_ints(log)) for each, log in partition.reported_ends.items())
         witnesses = f',"witnesses":{ends}'
-    intact = ""
+    trusted = ""
     # A single replica leads with whatever it has.
     if partition.isr_incarnations and len(partition.replicas) > 1:
-        intact = f',"whole":{format_object((str(each), str(life)) for each, life in partition.isr_incarnations.items())}'
+        trusted = f',"whole":{format_object((str(each), str(life)) for each, life in partition.isr_incarnations.items())}'
     return (
         f'{{"controller_epoch":{controller_epoch},"leader":{partition.leader},"version":1,{recovery}'
-        f'"leader_epoch":{partition.leader_epoch},"isr":{format_ints(partition.candidates)}{eligible}{lost}{witnesses}{intact}}}'
+        f'"leader_epoch":{partition.leader_epoch},"isr":{format_ints(partition.candidates)}{eligible}{lost}{witnesses}{trusted}}}'
     ).encode()
 
 
@@ -332,14 +332,14 @@ def new_partition(index: int, replicas: Sequence[int], incarnations: Mapping[int
     `incarnations` has the log incarnation of each live broker.
     """
     isr = tuple(each for each in replicas if each in incarnations)
-    intact = {each: incarnations[each] for each in isr} if len(replicas) > 1 else EMPTY_MAP
+    trusted = {each: incarnations[each] for each in isr} if len(replicas) > 1 else EMPTY_MAP
     return PartitionImage(
         index,
         isr[0] if isr else NO_LEADER,
         0,
         isr or tuple(replicas),
         tuple(replicas),
-        isr_incarnations=intact,
+        isr_incarnations=trusted,
     )
 
 

@@ -7,25 +7,25 @@ Terms:
   everything was flushed, the directory is a copy, or a log has become shorter. A crash of the process alone does not change
   it, because the operating system still has the written data.
 - The *candidates* are the ISR and the eligible leader replicas (eligible_leaders.py). The partition state lists them,
-  each with its incarnation. A candidate is *intact* if its broker is registered with that same incarnation.
+  each with its incarnation. A candidate is *trusted* if its broker is registered with that same incarnation.
 - A broker is *responsive* if it has just responded to the controller under its current registration.
 
 A partition is led only by a replica that is known to have every committed record, and otherwise it waits:
 
-1. An intact candidate may be elected at once. ISR members are preferred.
-2. If candidates are registered but none is intact, the partition has no leader until an intact one registers, or the
+1. A trusted candidate may be elected at once. ISR members are preferred.
+2. If candidates are registered but none is trusted, the partition has no leader until a trusted one registers, or the
    logs of all replicas have been compared (log_choice.py).
 
 Invariants:
 
 1. A record is committed when all candidates have it. A replica joins the ISR only with all committed records, and from
    then on nothing is committed without it. So each candidate had every committed record in its listed incarnation, and
-   still has them while it is intact. This justifies rule 1.
+   still has them while it is trusted. This justifies rule 1.
 2. Under rule 2, any log may have lost records. But if a committed record survives on any replica, then the most complete
    log has it.
 3. Safety does not depend on which brokers are alive. A dead broker stays registered until its session expires and may
    be elected in the meantime. The partition is then unavailable for a while, but it loses nothing.
-4. The ISR shrinks only if a responsive, intact member remains. Otherwise brokers that fail together would leave the ISR
+4. The ISR shrinks only if a responsive, trusted member remains. Otherwise brokers that fail together would leave the ISR
    one by one, and the partition would have to wait for the broker whose session happened to expire last.
 
 The only exception is an unclean election, which compares the logs of the available replicas without waiting for the rest.
@@ -52,7 +52,7 @@ def incarnations_of(brokers: Mapping[int, BrokerImage]) -> Incarnations:
     return {each.id: each.log_incarnation for each in brokers.values()}
 
 
-def intact_replicas(partition: PartitionImage, incarnations: Incarnations) -> frozenset[int]:
+def trusted_replicas(partition: PartitionImage, incarnations: Incarnations) -> frozenset[int]:
     """Return the registered candidates that are known to have all committed records."""
     registered = (each for each in partition.candidates if each in incarnations)
     if not needs_incarnation_check(partition):
@@ -76,7 +76,7 @@ def needs_incarnation_check(partition: PartitionImage) -> bool:
 
 def awaits_comparison(partition: PartitionImage, incarnations: Incarnations, unclean: bool = False) -> bool:
     """Return whether the partition waits for a log comparison: by rule 2, or because `unclean` elections are enabled."""
-    if partition.leader != NO_LEADER or intact_replicas(partition, incarnations):
+    if partition.leader != NO_LEADER or trusted_replicas(partition, incarnations):
         return False
     return not incarnations.keys().isdisjoint(partition.candidates) or (
         unclean and any(each in incarnations and each not in partition.lost for each in partition.replicas)
@@ -84,8 +84,8 @@ def awaits_comparison(partition: PartitionImage, incarnations: Incarnations, unc
 
 
 def has_deferred_shrink(partition: PartitionImage, incarnations: Incarnations) -> bool:
-    """Return whether the ISR keeps members that are not intact until another member responds (invariant 4)."""
-    return partition.leader in incarnations and not intact_replicas(partition, incarnations).issuperset(
+    """Return whether the ISR keeps members that are not trusted until another member responds (invariant 4)."""
+    return partition.leader in incarnations and not trusted_replicas(partition, incarnations).issuperset(
         partition.isr
     )
 
@@ -104,17 +104,17 @@ def elect_leader(
             If one of them stays the leader, it gets a new epoch, which tells consumers that uncommitted records may be
             gone (KIP-320).
     """
-    intact = intact_replicas(partition, incarnations)
-    if not intact:
+    trusted = trusted_replicas(partition, incarnations)
+    if not trusted:
         return partition if partition.leader == NO_LEADER else without_leader(partition, partition.isr)
-    intact = intact.intersection(partition.isr) or intact
+    trusted = trusted.intersection(partition.isr) or trusted
     isr = partition.isr
-    if not intact.isdisjoint(responsive):
-        isr = tuple(each for each in isr if each in intact)
+    if not trusted.isdisjoint(responsive):
+        isr = tuple(each for each in isr if each in trusted)
     leader = partition.leader
-    if leader not in intact or leader in restarted:
+    if leader not in trusted or leader in restarted:
         leader = max(
-            (each for each in partition.replicas if each in intact),
+            (each for each in partition.replicas if each in trusted),
             # Ties go to the first replica.
             key=lambda each: (each in responsive, each not in damaged, each not in restarted),
         )
@@ -126,8 +126,8 @@ def elect_leader(
 def healthy_members(
     partition: PartitionImage, incarnations: Incarnations, damaged: Collection[int]
 ) -> list[int]:
-    """Return the ISR members that are intact and not marked as damaged, in the order of the replicas."""
-    members = intact_replicas(partition, incarnations).intersection(partition.isr)
+    """Return the ISR members that are trusted and not marked as damaged, in the order of the replicas."""
+    members = trusted_replicas(partition, incarnations).intersection(partition.isr)
     return [each for each in partition.replicas if each in members and each not in damaged]
 
 

@@ -14,7 +14,7 @@ from pykbroker.core.controller.leader_election import (
     Incarnations,
     elect_leader,
     healthy_members,
-    intact_replicas,
+    trusted_replicas,
     with_new_epoch,
     without_eligible,
 )
@@ -35,19 +35,19 @@ def without_departing_broker(
 ) -> PartitionImage:
     """Return the partition with a broker that is shutting down removed from its ISR and its leadership.
 
-    Nothing changes if no other candidate is intact and responsive. A partition without a leader does not change
+    Nothing changes if no other candidate is trusted and responsive. A partition without a leader does not change
     either, because the departing broker may have the most complete log.
     """
     if departing not in partition.isr or partition.leader == NO_LEADER:
         return partition
-    intact = (intact_replicas(partition, incarnations) & responsive) - {departing}
-    if not intact:
+    trusted = (trusted_replicas(partition, incarnations) & responsive) - {departing}
+    if not trusted:
         return partition
     leader = partition.leader
     isr = tuple(each for each in partition.isr if each != departing)
     if leader == departing:
         leader = max(
-            (each for each in partition.replicas if each in intact),
+            (each for each in partition.replicas if each in trusted),
             key=lambda each: (each in isr, each not in damaged),
         )
     return with_new_epoch(partition, leader, isr if leader in isr else (leader,), incarnations)
@@ -66,7 +66,7 @@ def without_departed_follower(
     """
     if departing in partition.isr:
         return without_departing_broker(partition, departing, incarnations, responsive, damaged)
-    has_live_leader = partition.leader in intact_replicas(partition, incarnations) & responsive
+    has_live_leader = partition.leader in trusted_replicas(partition, incarnations) & responsive
     if departing in partition.replicas and has_live_leader:
         return with_new_epoch(partition, partition.leader, partition.isr, incarnations)
     return partition
@@ -102,7 +102,7 @@ def elect_requested_leader(
         raise ApiError(ErrorCode.ELECTION_NOT_NEEDED, "Leader election not needed for topic partition.")
     if unclean:
         return elect_leader(partition, incarnations, damaged=damaged)
-    if preferred not in intact_replicas(partition, incarnations).intersection(partition.isr):
+    if preferred not in trusted_replicas(partition, incarnations).intersection(partition.isr):
         reason = f"is not in the ISR {list(partition.isr)}"
         if preferred in partition.isr:
             reason = (

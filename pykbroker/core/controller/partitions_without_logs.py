@@ -17,7 +17,7 @@ The wait ends in one of three ways:
    (log_choice.py).
 
 A missing log may also never have been created, because its broker, or every broker, was killed at that moment. Such a
-broker stays in the ISR and only clears its incarnation for that partition. Another member then leads if it is intact,
+broker stays in the ISR and only clears its incarnation for that partition. Another member then leads if it is trusted,
 and otherwise the logs are compared.
 """
 
@@ -27,7 +27,7 @@ from pykbroker.core.cluster.image import EMPTY_MAP, NO_LEADER, PartitionImage
 from pykbroker.core.controller.leader_election import (
     NO_INCARNATION,
     Incarnations,
-    intact_replicas,
+    trusted_replicas,
     without_eligible,
     without_leader,
 )
@@ -50,7 +50,7 @@ def without_log(
         return partition  # No other replica could lead, or there was nothing to lose.
     isr = tuple(each for each in partition.isr if each != broker_id)
     eligible = tuple(each for each in partition.eligible if each != broker_id)
-    if partition.leader in intact_replicas(partition, incarnations):
+    if partition.leader in trusted_replicas(partition, incarnations):
         # That leader knows which followers are in sync.
         if broker_id not in partition.candidates:
             return partition

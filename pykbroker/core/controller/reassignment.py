@@ -18,8 +18,8 @@ from pykbroker.core.controller.leader_election import (
     NO_INCARNATION,
     Incarnations,
     incarnations_of,
-    intact_replicas,
     needs_incarnation_check,
+    trusted_replicas,
 )
 from pykbroker.errors import ApiError
 from wire.errors import ErrorCode
@@ -119,7 +119,7 @@ def check_target(image: ClusterImage, requested: Replicas, original: Replicas) -
 def maybe_complete_reassignment(
     partition: PartitionImage, incarnations: Incarnations, responsive: Collection[int]
 ) -> PartitionImage:
-    """Complete the reassignment if all target replicas are intact and responsive. Otherwise return the same object.
+    """Complete the reassignment if all target replicas are trusted and responsive. Otherwise return the same object.
 
     Unless the replication factor decreases, this does not wait for a replica that stays and is out of the ISR, because the
     added replicas make up for the removed ones. A partition without a leader is not completed, because a replica that
@@ -132,7 +132,7 @@ def maybe_complete_reassignment(
     if len(partition.adding) >= len(partition.removing):
         required &= {*partition.adding, *partition.isr}
     if (
-        not intact_replicas(partition, incarnations)
+        not trusted_replicas(partition, incarnations)
         .intersection(partition.isr, responsive)
         .issuperset(required)
     ):
@@ -157,7 +157,7 @@ def restrict_to_replicas(partition: PartitionImage, incarnations: Incarnations) 
         return None
     leader = partition.leader
     if leader not in (NO_LEADER, *isr):
-        intact = intact_replicas(partition, incarnations).intersection(isr)
-        leader = next((each for each in partition.replicas if each in intact), NO_LEADER)
+        trusted = trusted_replicas(partition, incarnations).intersection(isr)
+        leader = next((each for each in partition.replicas if each in trusted), NO_LEADER)
     eligible = tuple(each for each in partition.eligible if each in partition.replicas)
     return partition._replace(isr=isr, eligible=eligible, leader=leader)

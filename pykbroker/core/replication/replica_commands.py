@@ -15,7 +15,7 @@ from typing import NamedTuple
 
 from pykbroker.core.cluster.image import NO_LEADER, BrokerImage, ClusterImage, PartitionImage, TopicImage
 from pykbroker.core.controller.eligible_leaders import has_unaware_leader
-from pykbroker.core.controller.leader_election import intact_replicas
+from pykbroker.core.controller.leader_election import trusted_replicas
 
 # The leader epoch of a command that belongs to a topic deletion (Kafka: LeaderAndIsr.EpochDuringDelete).
 EPOCH_DURING_DELETE = -2
@@ -96,7 +96,7 @@ def is_safe_to_send(command: HostReplica, broker: BrokerImage) -> bool:
         return False
     if partition.leader != broker.id or broker.id not in partition.isr_incarnations:
         return True
-    return broker.id in intact_replicas(partition, {broker.id: broker.log_incarnation})
+    return broker.id in trusted_replicas(partition, {broker.id: broker.log_incarnation})
 
 
 def hosts_any_replica(broker_id: int, topic: TopicImage) -> bool:

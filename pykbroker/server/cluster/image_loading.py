@@ -217,8 +217,8 @@ def with_incarnations(
 ) -> PartitionImage:
     """Add the ISR's log incarnations to a state that Apache Kafka or an earlier pykbroker version wrote without them.
 
-    A broker that has run since before the state was written (at zxid `written`) is intact in its current incarnation.
-    Any other is intact only in its first incarnation, because then it has never lost anything.
+    A broker that has run since before the state was written (at zxid `written`) is trusted in its current incarnation.
+    Any other is trusted only in its first incarnation, because then it has never lost anything.
     """
     if len(partition.replicas) == 1 or partition.isr_incarnations.keys() >= {*partition.isr}:
         return partition

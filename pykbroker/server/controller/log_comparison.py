@@ -1,7 +1,7 @@
 """Electing the most complete log: after a power cut, and in an unclean election.
 
 A record is committed when all ISR members have it, whether or not they have flushed it. Machines that lose power each
-lose a different unflushed tail, and followers truncate their logs to match the leader. So if no candidate is intact
+lose a different unflushed tail, and followers truncate their logs to match the leader. So if no candidate is trusted
 (core/controller/leader_election.py), the controller asks the registered replicas for their log ends, and
 core/controller/log_choice.py decides.
 
@@ -145,7 +145,7 @@ class LogComparison:
         """Write and log the elections that were decided on `image`, and return those that were still valid."""
         elected = await self._state_machine.elect_compared(image, chosen) if chosen else ()
         if clean := sum(chosen[key].is_clean for key in elected):
-            logger.info("Compared the logs of %d partitions that have no intact in-sync replica", clean)
+            logger.info("Compared the logs of %d partitions that have no trusted in-sync replica", clean)
         for key in elected:
             if not chosen[key].is_clean:
                 logger.warning(

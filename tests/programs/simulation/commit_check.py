@@ -140,7 +140,7 @@ class CommitCheck:
             each for each, replica in known.items() if each not in starting and lacks(replica, committed)
         ]
         for member in without:
-            if is_intact(state, member, self._incarnations):
+            if is_trusted(state, member, self._incarnations):
                 log = known[member].log
                 raise InvariantViolation(
                     f"{claim} in epoch {committed.epoch}, but broker {member}, which is in sync, has epoch"
@@ -169,7 +169,7 @@ class CommitCheck:
             )
 
     def _check_isr(self, name: str, key: PartitionKey, state: State) -> None:
-        """Check that an intact replica leaves the ISR only if a remaining member is up, so that a leader is available."""
+        """Check that a trusted replica leaves the ISR only if a remaining member is up, so that a leader is available."""
         before, self._states[key] = self._states.get(key, state), state
         left, since_s = state["isr"], trio.current_time() - DEAD_S
         accounted = {
@@ -179,7 +179,7 @@ class CommitCheck:
         gone = [
             each
             for each in before["isr"]
-            if each not in accounted and is_intact(before, each, self._incarnations)
+            if each not in accounted and is_trusted(before, each, self._incarnations)
         ]
         is_smaller = left and {*left} <= {
             *before["isr"]
@@ -206,7 +206,7 @@ def partition_states(cluster: Cluster) -> Iterator[tuple[str, int, State]]:
 
 
 def is_needed(cluster: Cluster, broker_id: int) -> bool:
-    """Return whether the broker is in an ISR that has no other intact, running member."""
+    """Return whether the broker is in an ISR that has no other trusted, running member."""
     return any(
         broker_id in state["isr"] and not {*in_sync(cluster, state)} - {broker_id}
         for topic, _, state in partition_states(cluster)
@@ -243,7 +243,7 @@ def log_incarnations(cluster: Cluster) -> dict[int, int]:
     return {each: image.log_incarnation for each, image in registered if image is not None}
 
 
-def is_intact(state: State, broker_id: int, incarnations: Mapping[int, int]) -> bool:
+def is_trusted(state: State, broker_id: int, incarnations: Mapping[int, int]) -> bool:
     """Return whether the broker is in the ISR with its current log incarnation, so that it can be elected at once."""
     return (
         broker_id in state["isr"]
@@ -253,9 +253,9 @@ def is_intact(state: State, broker_id: int, incarnations: Mapping[int, int]) -> 
 
 
 def in_sync(cluster: Cluster, state: State) -> list[int]:
-    """Return the intact ISR members that are running."""
+    """Return the trusted ISR members that are running."""
     incarnations = log_incarnations(cluster)
-    return [each for each in state["isr"] if is_intact(state, each, incarnations)]
+    return [each for each in state["isr"] if is_trusted(state, each, incarnations)]
 
 
 def lacks(replica: Partition, committed: Committed) -> bool:

@@ -23,8 +23,8 @@ from pykbroker.testing.simulated.sockets import MemoryTransport
 from tests.programs.simulation.commit_check import (
     State,
     in_sync,
-    is_intact,
     is_needed,
+    is_trusted,
     log_incarnations,
     partition_states,
     state_of,
@@ -486,12 +486,12 @@ class FaultInjector:
                     [
                         (topic, index)
                         for topic, index, state in states
-                        if is_intact(state, each, incarnations) and (each, topic, index) in created
+                        if is_trusted(state, each, incarnations) and (each, topic, index) in created
                     ],
                 )
 
     async def _wait_for_leaders(self, returned: int, partitions: Sequence[tuple[str, int]]) -> None:
-        """Check that the partitions with an intact replica on the returned broker get a leader while the others are down."""
+        """Check that the partitions with a trusted replica on the returned broker get a leader while the others are down."""
         states: list[State] = []
         with trio.move_on_after(FAILOVER_S):
             while True:

@@ -113,7 +113,7 @@ async def test_cleanly_stopped_replica_leads_if_its_log_is_longer(cluster: Clust
 
 
 @on_cluster(SETTINGS)
-async def test_replica_counts_as_intact_again_after_catching_up(cluster: Cluster) -> None:
+async def test_replica_counts_as_trusted_again_after_catching_up(cluster: Cluster) -> None:
     def incarnation_of(broker_id: int) -> int:
         return cluster.brokers[broker_id].metadata.image.brokers[broker_id].incarnation
 

@@ -53,10 +53,10 @@ BUGS = (
             Edit(
                 "pykbroker/core/controller/leader_election.py",
                 (
-                    "    if not intact.isdisjoint(responsive):\n"
-                    "        isr = tuple(each for each in isr if each in intact)\n"
+                    "    if not trusted.isdisjoint(responsive):\n"
+                    "        isr = tuple(each for each in isr if each in trusted)\n"
                 ),
-                "    isr = tuple(each for each in isr if each in intact)\n",
+                "    isr = tuple(each for each in isr if each in trusted)\n",
             ),
         ),
     ),
@@ -103,7 +103,7 @@ BUGS = (
         (
             Edit(
                 "pykbroker/core/controller/partition_changes.py",
-                "if preferred not in intact_replicas(partition, incarnations).intersection(partition.isr):",
+                "if preferred not in trusted_replicas(partition, incarnations).intersection(partition.isr):",
                 "if preferred not in incarnations:",
             ),
         ),

@@ -104,7 +104,7 @@ def test_controlled_shutdown_elects_a_responsive_replica() -> None:
     assert without_departing_broker(leaderless, 1, ALL_LIVE, frozenset({3})) is leaderless
 
 
-def test_logs_are_compared_when_no_replica_is_intact() -> None:
+def test_logs_are_compared_when_no_replica_is_trusted() -> None:
     live = incarnations(b1=2, b2=2, b3=2)
     waiting = elect_leader(LED_BY_2, incarnations(b1=2, b3=2), responsive={1, 3})
     assert (waiting.leader, waiting.isr, waiting.leader_epoch) == (-1, (2, 1, 3), 6)

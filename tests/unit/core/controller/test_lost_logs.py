@@ -21,7 +21,7 @@ def test_leader_that_lost_its_log_leaves_the_isr_and_resigns() -> None:
     assert (elected.leader, elected.isr, dict(elected.lost)) == (2, (2,), {})
 
 
-def test_intact_leader_keeps_its_epoch_when_a_follower_loses_its_log() -> None:
+def test_trusted_leader_keeps_its_epoch_when_a_follower_loses_its_log() -> None:
     after = without_log(PARTITION, 2, 7, {1: 1})
     assert (after.leader, after.isr, after.leader_epoch, after.partition_epoch) == (1, (1,), 5, 10)
     assert without_log(PARTITION, 3, 7, {1: 1}) is PARTITION

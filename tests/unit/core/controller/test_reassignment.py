@@ -63,7 +63,7 @@ def test_reassignment_without_new_replicas_completes_when_the_targets_respond() 
     assert reordered == PartitionImage(0, 1, 6, (1, 2, 3), (3, 2, 1), 10, isr_incarnations=ALIVE)
 
 
-def test_sole_replica_is_recorded_as_intact_when_replicas_are_added() -> None:
+def test_sole_replica_is_recorded_as_trusted_when_replicas_are_added() -> None:
     # The state of a single replica stores no incarnation.
     alone = partition((1,))._replace(isr_incarnations={})
     assert reassign(alone, (2, 3)).isr_incarnations == {1: ALIVE[1]}

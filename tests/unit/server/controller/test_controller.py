@@ -12,7 +12,7 @@ import trio
 from pykbroker.core.cluster import znodes
 from pykbroker.core.cluster.broker_znodes import format_broker
 from pykbroker.core.cluster.image import BrokerImage, ClusterImage, Endpoint
-from pykbroker.core.controller.leader_election import incarnations_of, intact_replicas
+from pykbroker.core.controller.leader_election import incarnations_of, trusted_replicas
 from pykbroker.core.controller.topic_creation_rules import NewTopic
 from pykbroker.errors import StartError
 from pykbroker.server.cluster import broker_registration
@@ -280,7 +280,7 @@ async def test_topic_from_another_writer_is_loaded_after_a_conflict(tmp_path: Pa
         assert len(cluster.image.topics["t"].partitions) == 1
 
 
-async def test_restarted_replica_is_not_intact_despite_a_newer_partition_state(tmp_path: Path) -> None:
+async def test_restarted_replica_is_not_trusted_despite_a_newer_partition_state(tmp_path: Path) -> None:
     """The state is written after the broker has registered again, but before the controller has noticed that."""
     others = tuple(BrokerImage(each, 0, ENDPOINTS, transaction_version=2) for each in (1, 2))
     async with start_controller(tmp_path, other_brokers=others) as cluster:
@@ -295,7 +295,7 @@ async def test_restarted_replica_is_not_intact_despite_a_newer_partition_state(t
         await controller.update_brokers(await controller.registered_brokers.read())
         partition = cluster.image.topics["t"].partitions[0]
         assert 2 in partition.isr
-        assert intact_replicas(partition, incarnations_of(cluster.image.brokers)) == {1}
+        assert trusted_replicas(partition, incarnations_of(cluster.image.brokers)) == {1}
 
 
 # -- full disk ---------------------------------------------------------------------------------------------------------

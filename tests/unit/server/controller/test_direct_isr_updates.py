@@ -9,7 +9,7 @@ import pytest
 from pykbroker.core.cluster import znodes
 from pykbroker.core.cluster.image import BrokerImage, PartitionImage
 from pykbroker.core.controller.isr_changes import IsrChange, apply_isr_change
-from pykbroker.core.controller.leader_election import incarnations_of, intact_replicas
+from pykbroker.core.controller.leader_election import incarnations_of, trusted_replicas
 from pykbroker.core.controller.topic_creation_rules import NewTopic
 from pykbroker.server.controller.direct_isr_updates import IsrShrink, shrink_isrs_directly
 from tests.support.handlers.controller_broker import BROKER_ID, ENDPOINTS, ControllerBroker, start_controller
@@ -48,7 +48,7 @@ async def test_shrink_writes_the_state_and_notification_in_kafkas_format(tmp_pat
         }
 
 
-async def test_state_without_incarnations_gets_those_of_its_intact_replicas(tmp_path: Path) -> None:
+async def test_state_without_incarnations_gets_those_of_its_trusted_replicas(tmp_path: Path) -> None:
     """Apache Kafka and earlier versions of pykbroker write such states."""
     async with start_controller(tmp_path, other_brokers=OTHERS) as cluster:
         shrink = await create_shrink(cluster)
@@ -58,7 +58,7 @@ async def test_state_without_incarnations_gets_those_of_its_intact_replicas(tmp_
         shrink = shrink._replace(partition_epoch=shrink.partition_epoch + 1, isr=(0,))
         found = await shrink_isrs_directly(cluster.store, BROKER_ID, cluster.image, [shrink])
         incarnations = incarnations_of(cluster.image.brokers)
-        assert intact_replicas(found["t", 0], incarnations) == {0}
+        assert trusted_replicas(found["t", 0], incarnations) == {0}
 
 
 @pytest.mark.parametrize("reason", ["leader", "leader epoch", "topic", "registration"])
