@@ -14,8 +14,11 @@ from pykbroker.installation.manual_pages import PAGES_OUTSIDE_DOCS, manual_root
 from pykbroker.text.words import closest_name
 
 INDEX = "README"
-# The upgrade notes of each release are later merged into older-versions.md.
-RELEASE_SECTION = re.compile(r"upgrade-to-\d+")
+# Patterns of former anchors, and the sections into which those were merged.
+MERGED_SECTIONS = {
+    r"upgrade-to-\d+": "upgrade-from-an-older-version",
+    r"add-voters|remove-voters|replace-a-voter": "add-remove-or-replace-voters",
+}
 
 
 @command(
@@ -36,9 +39,7 @@ def manual(
     elif not anchor:
         click.echo(file.read_text(encoding="utf-8").encode(), nl=False)
     else:
-        if RELEASE_SECTION.fullmatch(anchor) and anchor not in sections(file):
-            anchor = "upgrade-from-an-older-version"
-        click.echo(sections(find_section(file, anchor, name))[anchor].encode(), nl=False)
+        click.echo(find_section(file, anchor, name).encode(), nl=False)
 
 
 def find_page(name: str) -> Path:
@@ -65,18 +66,19 @@ def find_page(name: str) -> Path:
     raise CommandError(f"the manual has no page {name}; {hint}", exit_code=2)
 
 
-def find_section(file: Path, anchor: str, page: str) -> Path:
-    """Return the file that has a section of `file`, or raise CommandError.
+def find_section(file: Path, anchor: str, page: str) -> str:
+    """Return the text of a page's section, or raise CommandError.
 
     Messages and runbooks keep naming a section after it has moved. So a section that its page lacks is taken from the
     only page that has it.
     """
     own = sections(file)
     if anchor in own:
-        return file
+        return own[anchor]
+    current = next((new for old, new in MERGED_SECTIONS.items() if re.fullmatch(old, anchor)), anchor)
     root = manual_root()
     pages = [*(root / "docs").rglob("*.md"), *(root / path for path in PAGES_OUTSIDE_DOCS.values())]
-    found = [each for each in pages if anchor in sections(each)]
+    found = [text for each in pages if (text := sections(each).get(current))]
     if len(found) == 1:
         return found[0]
     names = ", ".join(list(own)[1:])

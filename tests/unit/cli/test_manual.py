@@ -89,9 +89,15 @@ def test_moved_section_is_found_under_its_former_page(run_plain: Run, old: str, 
         assert done.out in run_plain("manual", new).out
 
 
-def test_merged_upgrade_notes_are_found_under_their_release(run_plain: Run) -> None:
-    done = run_plain("manual", "older-versions#upgrade-to-160")
-    assert done.out.startswith("# Upgrade from an older version\n")
+@pytest.mark.parametrize(
+    ("name", "heading"),
+    [
+        ("upgrading#upgrade-to-170", "# Upgrade from an older version"),
+        ("quorum#add-voters", "### Add, remove or replace voters"),
+    ],
+)
+def test_merged_section_is_found_under_its_former_name(run_plain: Run, name: str, heading: str) -> None:
+    assert run_plain("manual", name).out.startswith(f"{heading}\n")
 
 
 @pytest.mark.parametrize(
