@@ -18,6 +18,9 @@ INDEX = "README"
 MERGED_SECTIONS = {
     r"upgrade-to-\d+": "upgrade-from-an-older-version",
     r"add-voters|remove-voters|replace-a-voter": "add-remove-or-replace-voters",
+    r"test-an-application|test-your-own-broker": "test-with-pykbroker",
+    r"run-a-broker|run-a-cluster|find-a-problem|understand-the-guarantees": "operate-pykbroker",
+    r"work-on-pykbroker": "internals",
 }
 
 
