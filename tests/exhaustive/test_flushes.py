@@ -19,6 +19,8 @@ from pykbroker.log.directories.log_dir import format_log_dir
 from pykbroker.log.directories.log_manager import LogManager
 from pykbroker.log.log import Log
 from pykbroker.log.segments.quarantine import Quarantine
+from pykbroker.log.verification.marking import mark_log
+from pykbroker.log.verification.verifier import LogVerifier
 from pykbroker.server.partitions.failed_log_dirs import write_probe
 from pykbroker.testing.simulated.disk import MemoryDisk
 from tests.programs.mutation.flushes import FlushOmittingDisk, flush_calls
@@ -200,6 +202,15 @@ def marker_outlasts_the_evidence_of_a_missing_segment(disk: FlushOmittingDisk) -
     disk.unlink(f"/d/t-0/{0:020}.log")
     start_log_manager(disk, "/d")
     assert_durable(disk, "pykbroker.damaged-0-5")
+
+
+@scenario
+def marker_of_verify_logs_is_durable(disk: FlushOmittingDisk) -> None:
+    _, log = filled_log(disk)
+    file_data(disk, f"{log.path}/{0:020}.log")[-1] ^= 1
+    report = LogVerifier(disk, lambda size: None, lambda: None).verify(log.path)
+    assert mark_log(disk, report)
+    assert_durable(disk, "pykbroker.damaged-")
 
 
 @scenario
