@@ -117,7 +117,8 @@ def test_request_size_without_records(broker, caplog):
         assert len(admin.describe_topics(names[:15_000])) == 15_000
         with pytest.raises(KafkaConnectionError):
             admin.describe_topics(names)
-    assert "a request may have 4194304 bytes" in caplog.text
+    # The broker's thread logs the reason after it has closed the socket.
+    eventually(lambda: "a request may have 4194304 bytes" in caplog.text)
 
 
 def test_decompressed_size_of_a_record_but_not_of_a_batch(broker):
