@@ -27,7 +27,8 @@ Invariants:
 2. State that describes removed records goes with them: leader epochs, producer state, snapshots and the recovery point.
    Otherwise a retried batch could pass for the duplicate of a record that no longer exists.
 3. After a failed flush or truncation, the contents of the disk are unknown: a second fsync can succeed although the
-   kernel has dropped the data. So the log stays failed until it is reopened.
+   kernel has dropped the data. So the log stays failed until it is reopened. A log whose directory is missing also has a
+   `failure`, but only until the directory is back (server/upkeep/missing_log_dirs.py).
 4. Work that began before a truncation or `abandon` has no effect, because its offsets may now mean other records. Such
    work holds the `token` of its start, and both events expire that token.
 5. `segments` is not empty. `log_start_offset` and `recovery_point` are at most `log_end_offset`.

@@ -23,6 +23,8 @@ A socket's state is the collection that holds it. Until its first event it is in
     its turn comes, and it has had data          -> established
     its callback returns True                    -> unfinished
 
+An unfinished socket keeps its place in that queue whatever arrives, even the end of its stream.
+
 Invariants:
 
 1. A socket is in at most one of the three collections, so it gets one ordinary turn per pass however many events it has.

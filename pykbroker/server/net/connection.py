@@ -23,7 +23,8 @@ Invariants:
    and whatever unmutes the connection calls `_proceed` or `reschedule`.
 4. A turn ends after one to two milliseconds, wherever the connection is in the received data. The poller calls it again
    after the other connections.
-5. An error closes only this connection, because one task serves all of them.
+5. An error closes only this connection, because one task serves all of them. After an invalid request, it first tries to
+   send the responses to the earlier ones. After a bug, it drops the unsent responses.
 
 If the peer sends EOF, a waiting request is notified (`when_ended`) and responds with what it has. Most such peers are
 gone, but a few still read, so the connection closes only when it reads the EOF or a send fails.

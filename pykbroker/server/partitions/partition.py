@@ -1,7 +1,7 @@
 """One replica of a partition on this broker: its role, its high watermark, and appends to and reads from its log.
 
 The log stores records, but does not know which of them are safe. A record that only the leader has can vanish in an
-election, so no consumer may see it, and no producer with `acks=all` may be told that it is stored. `Partition` draws that
+election, so no consumer may see it, and the broker must not acknowledge it with `acks=all`. `Partition` draws that
 line, which is the *high watermark*, and wakes whatever waits for it to move (waiters.py).
 
 What a replica may do depends on its `Role`. A LEADER appends and computes the high watermark, a FOLLOWER copies both, and
@@ -19,7 +19,8 @@ Invariants:
    With followers, in_sync_replicas.py derives it from their fetches, and it stands still below `min.insync.replicas`. If
    `flush.messages` requires a flush, the leader's own copy counts only after that flush.
 3. A produce request with `acks=all` is acknowledged only when its records are committed. The same holds for `acks=1` while
-   the leadership is in doubt, because another leader may be overwriting these offsets.
+   the leadership is in doubt, because another leader may be overwriting these offsets. Otherwise `acks=1` waits only
+   for a flush that `flush.messages` requires.
 4. A wait for an offset fails if the log was truncated meanwhile, because that offset may now hold another record. It
    survives a new leader epoch of this broker.
 5. Losing the leadership or the log wakes every waiter, so that its client can look for the new leader at once.
