@@ -17,8 +17,9 @@ Writes wait from the first state to the last. So a broker with many partitions t
 
 Invariants:
 
-1. A partition never returns to an earlier state, and a broker whose handover fails still stops. The controller then elects
-   new leaders when the broker's session ends.
+1. The handover never returns a partition to an earlier state, and a broker whose handover fails still stops. The controller
+   then elects new leaders when the broker's session ends. Only leadership_monitor.py resumes a suspended leader, if the
+   session was in doubt meanwhile. That leader then serves until it is replaced, as Kafka's does.
 2. The last request is for all partitions, as in Kafka, and is safe to repeat. Batches only shorten the waits. So one that
    fails or is slow ends the batches, and nothing is retried until the last request.
 3. Every wait has a limit, because a peer may be down or stopping too: EXCHANGE_TIMEOUT_S for the high watermarks,
