@@ -22,6 +22,7 @@ from pykbroker.server.cluster.shared_query import SharedQuery
 from pykbroker.text.addresses import split_address
 from zk.ensemble.change_rules import PENDING_CHANGE, NodeIds, format_ids, parse_ids
 from zk.ensemble.peer_log import describe
+from zk.ensemble.voter_set import optional_text
 
 if TYPE_CHECKING:
     from zk.client_session import Connect
@@ -77,6 +78,7 @@ class ChangeStatus(NamedTuple):
         is_ready: It has found nothing that keeps the voters of `target` from switching.
         waiting_for: The nodes that keep them from it.
         obstacle: The same as a sentence, or any other reason.
+        cluster_id: None if the voter does not know its cluster ID yet.
     """
 
     node_id: int
@@ -87,6 +89,7 @@ class ChangeStatus(NamedTuple):
     is_ready: bool = False
     waiting_for: NodeIds = ()
     obstacle: str = ""
+    cluster_id: str | None = None
 
     @classmethod
     def from_json(cls, fields: dict[str, Any]) -> ChangeStatus:
@@ -99,6 +102,7 @@ class ChangeStatus(NamedTuple):
             is_ready=bool(fields["is_ready"]),
             waiting_for=parse_ids(fields["waiting_for"]),
             obstacle=str(fields["obstacle"]),
+            cluster_id=optional_text(fields.get("cluster_id")),
         )
 
     @property

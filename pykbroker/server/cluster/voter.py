@@ -128,7 +128,7 @@ class QuorumVoter:
             extra_commands=status_command(lambda: self.status(trio.current_time())),
         )
         self._participation = Participation(plan.voters, plan.server_id)
-        self._change = VoterChange(self._node_id, plan, self.replica)
+        self._change = VoterChange(self._node_id, plan, self.replica, self._cluster_id)
         self._choose_voters()
 
     @property
@@ -168,6 +168,9 @@ class QuorumVoter:
             fix = f"move {directory} away, and this node copies the metadata from the other voters"
             raise StartError(f"{error.__cause__}. Or {fix}", ExitCode.DATAERR) from None
 
+    def _cluster_id(self) -> str | None:
+        return committed_cluster_id(self.replica.database.tree) or self._expected_cluster_id
+
     def _identity(self) -> PeerIdentity:
         replica = self.replica
         voters, server_id, _ = self._participation
@@ -175,7 +178,7 @@ class QuorumVoter:
             server_id,
             self._node_id,
             ids_of(voters),
-            committed_cluster_id(replica.database.tree) or self._expected_cluster_id,
+            self._cluster_id(),
             replica.directory_id,
             voters[server_id - 1].address,
             is_member=not replica.is_provisional,

@@ -67,9 +67,12 @@ class VoterChange:
         status: The result of the last poll. Any thread may read it.
     """
 
-    def __init__(self, node_id: int, plan: QuorumPlan, replica: Replica) -> None:
+    def __init__(
+        self, node_id: int, plan: QuorumPlan, replica: Replica, cluster_id: Callable[[], str | None]
+    ) -> None:
         self._node_id = node_id
         self._replica = replica
+        self._cluster_id = cluster_id
         self._read_voters = plan.read_voters
         self._in_settings = plan.voters  # The last list that was read, even if it was ignored.
         self._configured = plan.voters
@@ -129,6 +132,7 @@ class VoterChange:
             target=target,
             previous=admitted if is_changing else (),
             is_bound=is_changing and not self._is_pending(),
+            cluster_id=self._cluster_id(),
         )
 
     async def wait_for_switch(self, connect: Connect, has_leader: Callable[[], bool]) -> None:
@@ -279,6 +283,10 @@ def evaluate_poll(
             obstacles[voter.id] = f"node {voter.id} runs alone, or runs a release before 1.8.0"
         elif peer.node_id != voter.id:
             obstacles[voter.id] = f"the address of node {voter.id}, {voter}, leads to node {peer.node_id}"
+        elif own.cluster_id and peer.cluster_id and peer.cluster_id != own.cluster_id:
+            obstacles[voter.id] = (
+                f"node {voter.id} has the cluster ID {peer.cluster_id}, but node {own.node_id} has {own.cluster_id}"
+            )
         else:
             peers.append(peer)
             histories[peer.node_id] = response.epoch, response.last_zxid

@@ -152,6 +152,21 @@ async def test_wrong_address_on_one_node_changes_nothing(quorum, node, host, obs
 
 
 @on_quorum
+async def test_new_voter_with_another_cluster_id_changes_nothing(quorum):
+    before = epochs(quorum, THREE)
+    new = quorum.nodes[4]
+    new.cluster_id = "other"
+    quorum.edit(REPLACED)
+    await trio.sleep(30)
+    assert epochs(quorum, THREE) == before
+    assert "node 4 has the cluster ID other" in quorum.nodes[1].change.obstacle
+
+    new.erase()
+    new.cluster_id = None
+    assert await quorum.settle(REPLACED)
+
+
+@on_quorum
 async def test_voter_polls_fast_only_just_after_it_becomes_ready(quorum, monkeypatch):
     quorum.nodes[4].settings = voters_text(REPLACED).replace("n1", "n7")
     quorum.nodes[4].start()

@@ -56,6 +56,7 @@ class Node:
         self.host = quorum.world.host(f"n{node_id}")
         self.host.kill(ObservedDisk())
         self.settings = ""
+        self.cluster_id = "cluster"
         self.voter = None
         self.replica = None
         self.refusal = ""
@@ -95,7 +96,7 @@ class Node:
         network = ControllerNetwork(config, plan, self.host.world)
         network.bind()
         try:
-            self.voter = QuorumVoter(config, network, DIRECTORY, self.host.world, "cluster")
+            self.voter = QuorumVoter(config, network, DIRECTORY, self.host.world, self.cluster_id)
         except StartError as error:
             network.close()
             self.refusal = str(error)

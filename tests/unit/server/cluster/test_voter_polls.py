@@ -35,7 +35,7 @@ def poll(own, *responses):
 
 
 def test_status_survives_its_encoding():
-    change = ChangeStatus(1, OLD, NEW, OLD, True, True, (4,), "a reason")
+    change = ChangeStatus(1, OLD, NEW, OLD, True, True, (4,), "a reason", "a cluster")
     status = QuorumStatus("leader", 1, 2, 3, 3, (VoterStatus(1, address="[::1]:9093"),), "[::1]:9093", change)
     assert QuorumStatus.decode(status.encode().encode()) == status
 
