@@ -46,6 +46,8 @@ def test_command_serves_a_round_trip(options: str, tmp_path: Path) -> None:
     port = str(free_port())
     (tmp_path / "docker-compose.yml").write_text(COMPOSE_FILE)
     (tmp_path / ".env").write_text(f"KAFKA_PORT={port}")
+    (tmp_path / "test-data").mkdir()
+    (tmp_path / "test-data" / "customers.jsonl").write_text('{"key": "42", "value": {"id": 42}}')
     variables = [
         "KAFKA_BOOTSTRAP_SERVERS",
         "SPRING_KAFKA_BOOTSTRAP_SERVERS",
