@@ -12,7 +12,7 @@ import random
 import trio
 
 from tests.programs.simulation.copiers import is_fenced
-from tests.programs.simulation.run_context import InvariantViolation, RunContext
+from tests.programs.simulation.run_context import CALM_S, InvariantViolation, RunContext
 from tests.support.world.transactional import (
     ClusterClient,
     KeyValue,
@@ -32,7 +32,8 @@ KEYS = [b"key %d" % number for number in range(6)]
 ABORTED, DELETED = 0.3, 0.2  # probabilities
 LAST_TRANSACTIONS = 6
 COMPACTED_S = 5.0  # the time for a complete compaction pass
-END_S = 120.0
+REST_SHARE = 4  # of the current pause, once per transaction
+END_S = 120.0  # without the client's own rests
 
 
 class TableClient:
@@ -61,7 +62,7 @@ class TableClient:
             single_use_key = b"once %d" % self._written
             self._kept[single_use_key] = {None}
             await self._write([*keys, single_use_key], committed=self._rng.random() >= ABORTED)
-            await self._pace.rest(0 if self._rests_within else 4)
+            await self._pace.rest(0 if self._rests_within else REST_SHARE)
 
     async def _write(self, keys: list[bytes], committed: bool) -> None:
         """Write the keys in one transaction."""
@@ -71,7 +72,7 @@ class TableClient:
             keyed.append((key, None if self._rng.random() < DELETED else b"%d" % self._written))
         try:
             await self._producer.send(TABLE, 0, keyed=keyed)
-            await self._pace.rest(4 if self._rests_within else 0)
+            await self._pace.rest(REST_SHARE if self._rests_within else 0)
             await self._producer.end_transaction(committed)
             if committed:
                 self._kept |= {key: {value} for key, value in keyed}
@@ -86,7 +87,8 @@ class TableClient:
     async def finish(self) -> None:
         """Abort an update of every key, wait for compaction, and check the table."""
         found: dict[bytes | None, bytes | None] = {}
-        with trio.move_on_after(END_S) as deadline:
+        rests_s = (1 + LAST_TRANSACTIONS) * REST_SHARE * CALM_S if self._rests_within else 0
+        with trio.move_on_after(END_S + rests_s) as deadline:
             await self._write(KEYS, committed=False)
             for _ in range(LAST_TRANSACTIONS):
                 await self._write(KEYS[:1], committed=True)
