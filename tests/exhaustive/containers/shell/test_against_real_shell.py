@@ -129,10 +129,12 @@ class Generator:
             return self._simple()
         body, other = self._block(depth - 1), self._block(depth - 1)
         counter = f"I{depth}"
+        # A body can double the arguments that decide the length of the next loop, until bash exhausts the memory.
+        limited_body = f"{counter}=$(({counter} + 1)); if [ ${counter} -le 3 ]; then {body}; fi"
         return self._pick(
             f"if {self._condition()}; then {body}; else {other}; fi",
             f"if {self._condition()}\nthen {body}\nelif {self._condition()}; then {other}; fi",
-            f"for {self._pick(*'AC')} in {self._words()}; do {body}; done",
+            f"{counter}=0; for {self._pick(*'AC')} in {self._words()}; do {limited_body}; done",
             f"for B in 1 2; do {self._condition()} && {self._pick('break', 'continue')}; {body}; done",
             f"{counter}=0; until [ ${counter} -ge 2 ]; do {counter}=$(({counter} + 1)); {body}; done",
             f"{self._condition()} {self._pick('&&', '||')} {self._call()} {self._pick('&&', '||')}\n{self._call()}",
