@@ -16,7 +16,7 @@ import trio.lowlevel
 from pykbroker.assembly.broker import Broker
 from pykbroker.core.cluster.image import EMPTY_MAP, PartitionImage
 from pykbroker.core.cluster.znodes import CONTROLLER
-from pykbroker.errors import ExitCode, StartError
+from pykbroker.errors import ExitCode, StartError, StartInterrupted
 from pykbroker.server.cluster import controller_election
 from pykbroker.server.cluster.broker_stores import open_database, serve_brokers
 from pykbroker.server.partitions.partition import Partition
@@ -67,6 +67,11 @@ def is_temporary(group: BaseExceptionGroup[StartError]) -> bool:
         group.subgroup(lambda error: getattr(error, "exit_code", ExitCode.TEMPFAIL) != ExitCode.TEMPFAIL)
         is None
     )
+
+
+def is_routine(error: BaseException) -> bool:
+    """Return whether startup has only lost a race to another broker. A real process then retries by itself."""
+    return isinstance(error, StartInterrupted) and error.is_routine
 
 
 class Cluster:
@@ -205,7 +210,8 @@ class Cluster:
                         break
                     except* StartError as group:
                         disk_failed = began < self.disks_fail_until.get(name, 0) and not ready.is_set()
-                        if not self.restart_on_failure or not (disk_failed or is_temporary(group)):
+                        is_restarted = self.restart_on_failure and (disk_failed or is_temporary(group))
+                        if not is_restarted and group.subgroup(is_routine) is None:
                             raise
                         if disk_failed:
                             self.world.host(name).kill()  # An exiting process releases its locks and ports.
