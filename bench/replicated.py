@@ -33,6 +33,7 @@ from pykbroker_conformance.reference.cluster import KafkaCluster
 OURS, KAFKA = "3 pykbrokers", "3 Apache Kafkas"
 KAFKA_VERSION = "4.4.0"
 PARTITIONS = REPLICAS = 3
+WARM_UP_ROUNDS = 40  # Kafka's CPU time per record falls for about 20.
 IDLE_S = 5.0
 SETTLE_S = 2.0  # For work that continues after startup.
 SIZES = (("100 B", 200_000, 100), ("1 KiB", 200_000, 1024))
@@ -154,7 +155,7 @@ def main() -> int:
         description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
     )
     parser.add_argument("--rounds", type=int, default=3)
-    parser.add_argument("--warm-up", type=int, default=10, help="number of discarded rounds")
+    parser.add_argument("--warm-up", type=int, default=WARM_UP_ROUNDS, help="number of discarded rounds")
     parser.add_argument("--scale", type=float, default=1.0, help="scale the message counts by this")
     parser.add_argument("--alone", action="store_true", help="skip Apache Kafka")
     parser.add_argument("--only", default=",".join(KINDS), help=f"any of {','.join(KINDS)}")

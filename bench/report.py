@@ -91,7 +91,7 @@ def replicas_table(is_trial: bool) -> str:
     if is_trial:
         arguments = argparse.Namespace(scale=0.001, warm_up=0, rounds=1)
     else:
-        arguments = argparse.Namespace(scale=0.5, warm_up=6, rounds=3)
+        arguments = argparse.Namespace(scale=0.5, warm_up=replicated.WARM_UP_ROUNDS, rounds=3)
     with tempfile.TemporaryDirectory(prefix="replicated-") as folder:
         replicated.measure(results.brokers, Path(folder), results, {"produce", "latency"}, arguments)
     return render_medians(results, REPLICA_ROWS, COMPARED, with_ratio=True)
