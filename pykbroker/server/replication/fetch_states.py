@@ -50,7 +50,8 @@ class FollowedPartition:
     """One partition of a fetcher.
 
     Attributes:
-        lags: The last response of this leader epoch left committed records to fetch. That is never so for an ISR member.
+        lagging_epoch: The leader epoch of the last response, if that left committed records to fetch. It never does for an
+            ISR member, and a new leader epoch may have made the replica one.
         served_ms: When a throttled replica last got records.
         takes_records: False once the broker has begun to hand the partition over (handover.py).
     """
@@ -58,13 +59,13 @@ class FollowedPartition:
     key: TopicIdPartition
     partition: Partition
     state: FetchState = FETCHING
-    lags: bool = False
+    lagging_epoch: int | None = None
     served_ms: int = -1
     takes_records: bool = True
 
     @property
     def obeys_throttle(self) -> bool:
-        return self.lags and self.partition.is_follower_throttled
+        return self.lagging_epoch == self.partition.leader_epoch and self.partition.is_follower_throttled
 
     @property
     def is_committed(self) -> bool:
@@ -112,7 +113,6 @@ class FetchStates:
                 self.remove(followed)
             followed = FollowedPartition(key, partition)
             self.followed[key] = followed
-        followed.lags = False
         self.backoffs.pop(followed, None)
         if followed.state is not FetchState.BUSY:
             self.move(followed, FETCHING)

@@ -437,7 +437,8 @@ class ReplicaFetcher:
 
         if self._states.backoffs:
             self._states.clear_backoff(followed)
-        followed.lags = partition.log.log_end_offset < data.high_watermark
+        lags = partition.log.log_end_offset < data.high_watermark
+        followed.lagging_epoch = partition.leader_epoch if lags else None
         if partition.is_follower_throttled and records:
             followed.served_ms = self._clock.monotonic_ms()
             self._throttle.record(len(records), followed.served_ms)

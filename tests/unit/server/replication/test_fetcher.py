@@ -153,12 +153,24 @@ def test_throttle_pauses_lagging_partitions_that_were_not_in_the_last_response()
 
 async def test_throttle_spares_a_partition_in_a_new_leader_epoch() -> None:
     follower = ThrottledFetcher()
+    follower.respond(lagging=[1])
     follower.throttle.record(1000, 0)
     follower.partitions[1].leader_epoch = 1
     follower.fetcher.add_partition(follower.partitions[1])
     request = follower.respond()
     assert not request.forgotten_topics_data
     assert [entry.partition for entry in request.topics[0].partitions] == [1]
+
+
+async def test_paused_partition_stays_paused_if_it_is_added_again_in_its_leader_epoch() -> None:
+    """The controller adds its own replicas again at each change of their ISR."""
+    follower = ThrottledFetcher()
+    follower.throttle.record(1000, 0)
+    request = follower.respond(lagging=[1])
+    assert [topic.partitions for topic in request.forgotten_topics_data] == [[1]]
+
+    follower.fetcher.add_partition(follower.partitions[1])
+    assert not follower.respond().topics
 
 
 def test_throttled_partitions_take_turns() -> None:
