@@ -380,7 +380,7 @@ class VoterStore(EnsembleStore):
         self.voter.replica.has_lost_commits = False
 
     async def wait_ready(self) -> None:
-        """Also give this node's voter a moment to compare its history with the leader's."""
+        """Connect, and then wait briefly for this node's voter to compare its history with the leader's."""
         await super().wait_ready()
         with trio.move_on_after(TIMEOUTS.silence_s):
             while self.voter.status().state == UNATTACHED:  # noqa: ASYNC110 - the voter is on another event loop
