@@ -7,6 +7,7 @@ import trio
 
 from pykbroker.testing.simulated.disk import MemoryDisk
 from tests.support.scraping import get
+from tests.support.world.admin import create_topic_on
 from tests.support.world.cluster import Cluster
 from tests.support.world.decorators import in_world
 from tests.support.world.voters import on_voting_cluster
@@ -96,6 +97,29 @@ async def test_node_with_a_stale_name_gets_no_leadership_back(nodes):
     partition = nodes.partition("t", known_by=nodes.others(preferred)[0])
     assert preferred in partition.isr
     assert partition.leader != preferred
+    nodes.heal()
+    await nodes.wait_until(lambda: nodes.partition("t").leader == preferred)
+
+
+@on_voting_cluster({"leader.imbalance.check.interval.seconds": "20"})
+async def test_leader_rebalance_waits_for_a_follower_with_a_stale_name(nodes):
+    """That follower could not learn of the new leader, which would then wait for it to commit a write."""
+    controller = nodes.controller
+    preferred, moved = nodes.others(controller)
+    await create_topic_on(nodes, "t", preferred, controller, moved)
+    await nodes.stop(preferred)
+    await nodes.start(preferred)
+    await nodes.stop(moved)
+    network = nodes.world.network
+    network.stale_addresses[f"b{moved}"] = network.move(f"b{moved}")
+    await nodes.start(moved)
+    await nodes.wait_until(lambda: len(nodes.partition("t", known_by=controller).isr) == 3)
+    assert nodes.partition("t", known_by=controller).leader == controller
+
+    for _ in range(30):
+        with trio.fail_after(1):
+            await nodes.produce("t", b"a")
+        await trio.sleep(1)
     nodes.heal()
     await nodes.wait_until(lambda: nodes.partition("t").leader == preferred)
 

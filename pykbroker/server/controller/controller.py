@@ -8,7 +8,8 @@ A stopping broker requests the takeover of its partitions (replication/handover.
 the controller retries until SUCCESSOR_TIMEOUT_S after the shutdown began, and then lets the broker go with a warning.
 
 With `auto.leader.rebalance.enable`, the first preferred election is due after FIRST_REBALANCE_DELAY_S. Each one skips the
-brokers that this controller has not reached yet, because they could not learn that they lead.
+partitions with an ISR member that this controller has not reached yet. That broker could not learn of the new leader epoch,
+so writes would wait for it, whether it is to lead or to follow.
 
 Kafka counterpart: KafkaController.
 """
@@ -404,11 +405,9 @@ class Controller:
 
     async def _rebalance_leaders(self, percentage: int) -> None:
         """Elect the preferred leaders of the brokers whose leader imbalance exceeds `percentage`."""
-        image = self._metadata.image
-        # While its name is stale, a broker can fetch and join ISRs, but cannot lead.
+        # While its name is stale, a broker can fetch and join ISRs, but receives no LeaderAndIsr request.
         unreached = () if self._channels is None else self._channels.unreached_brokers()
-        reached = {each: broker for each, broker in image.brokers.items() if each not in unreached}
-        keys = imbalanced_partitions(image._replace(brokers=reached), percentage)
+        keys = imbalanced_partitions(self._metadata.image, percentage, unreached)
         if keys:
             outcome = await self._elect_preferred(keys)
             count = sum(error is None for error in outcome.values())
