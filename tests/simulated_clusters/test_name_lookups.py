@@ -102,8 +102,9 @@ async def test_node_with_a_stale_name_gets_no_leadership_back(nodes):
 
 
 @on_voting_cluster({"leader.imbalance.check.interval.seconds": "20"})
-async def test_leader_rebalance_waits_for_a_follower_with_a_stale_name(nodes):
+async def test_leader_rebalance_waits_for_a_follower_with_a_stale_name(nodes, caplog):
     """That follower could not learn of the new leader, which would then wait for it to commit a write."""
+    caplog.set_level("INFO")
     controller = nodes.controller
     preferred, moved = nodes.others(controller)
     await create_topic_on(nodes, "t", preferred, controller, moved)
@@ -120,6 +121,7 @@ async def test_leader_rebalance_waits_for_a_follower_with_a_stale_name(nodes):
         with trio.fail_after(1):
             await nodes.produce("t", b"a")
         await trio.sleep(1)
+    assert f"election of 1 partitions: this controller has not reached brokers [{moved}]" in caplog.text
     nodes.heal()
     await nodes.wait_until(lambda: nodes.partition("t").leader == preferred)
 

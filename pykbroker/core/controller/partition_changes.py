@@ -128,14 +128,11 @@ def can_move_to_preferred(partition: PartitionImage) -> bool:
     return partition.leader != preferred and preferred in partition.isr
 
 
-def imbalanced_partitions(
-    image: ClusterImage, percentage: int, unreached: Collection[int] = ()
-) -> list[tuple[str, int]]:
+def imbalanced_partitions(image: ClusterImage, percentage: int) -> list[tuple[str, int]]:
     """Return the partitions that need a preferred leader election.
 
     A broker's partitions are included if other brokers lead more than `percentage` of those that it is preferred for
-    (`leader.imbalance.per.broker.percentage`). Partitions are skipped while they are being reassigned, or have one of the
-    `unreached` brokers in their ISR.
+    (`leader.imbalance.per.broker.percentage`). Partitions that are being reassigned are skipped.
     """
     preferred_counts: dict[int, int] = {}
     misplaced: dict[int, list[tuple[str, int]]] = {}
@@ -148,7 +145,6 @@ def imbalanced_partitions(
                 and not partition.adding
                 and not partition.removing
                 and preferred not in image.damaged_replicas(topic.name, partition.index)
-                and not any(each in unreached for each in partition.isr)
             ):
                 misplaced.setdefault(preferred, []).append((topic.name, partition.index))
     return [

@@ -9,7 +9,7 @@ the controller retries until SUCCESSOR_TIMEOUT_S after the shutdown began, and t
 
 With `auto.leader.rebalance.enable`, the first preferred election is due after FIRST_REBALANCE_DELAY_S. Each one skips the
 partitions with an ISR member that this controller has not reached yet. That broker could not learn of the new leader epoch,
-so writes would wait for it, whether it is to lead or to follow.
+so writes would wait for it, as leader or as follower.
 
 Kafka counterpart: KafkaController.
 """
@@ -405,9 +405,21 @@ class Controller:
 
     async def _rebalance_leaders(self, percentage: int) -> None:
         """Elect the preferred leaders of the brokers whose leader imbalance exceeds `percentage`."""
+        image = self._metadata.image
+        imbalanced = imbalanced_partitions(image, percentage)
         # While its name is stale, a broker can fetch and join ISRs, but receives no LeaderAndIsr request.
-        unreached = () if self._channels is None else self._channels.unreached_brokers()
-        keys = imbalanced_partitions(self._metadata.image, percentage, unreached)
+        unreached = set() if self._channels is None else set(self._channels.unreached_brokers())
+        keys = [
+            (name, index)
+            for name, index in imbalanced
+            if unreached.isdisjoint(image.topics[name].partitions[index].isr)
+        ]
+        if len(keys) < len(imbalanced):
+            logger.info(
+                "Postponing the preferred election of %d partitions: this controller has not reached brokers %s yet",
+                len(imbalanced) - len(keys),
+                sorted(unreached),
+            )
         if keys:
             outcome = await self._elect_preferred(keys)
             count = sum(error is None for error in outcome.values())

@@ -50,8 +50,8 @@ class FollowedPartition:
     """One partition of a fetcher.
 
     Attributes:
-        lagging_epoch: The leader epoch of the last response, if that left committed records to fetch. It never does for an
-            ISR member, and a new leader epoch may have made the replica one.
+        lagging_epoch: The leader epoch in which the last response left this replica below the high watermark, or None.
+            The throttle applies only in that epoch, because a new one may have put the replica into the ISR.
         served_ms: When a throttled replica last got records.
         takes_records: False once the broker has begun to hand the partition over (handover.py).
     """
