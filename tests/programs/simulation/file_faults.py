@@ -148,13 +148,38 @@ class FileFaultInjector(DataLossInjector):
             while any(cluster.host(each).disk.room(PROBE_BYTES) < PROBE_BYTES for each in full):  # noqa: ASYNC110
                 await trio.sleep(1)
         if scope.cancelled_caught:
-            raise InvariantViolation(
-                f"{means} has not freed the disks of {list(full)}: {cluster.describe(topic)}"
-            )
+            still_full = [each for each in full if cluster.host(each).disk.room(PROBE_BYTES) < PROBE_BYTES]
+            if not (
+                still_full and all(self._has_only_uncommitted_records(each, topic) for each in still_full)
+            ):
+                raise InvariantViolation(
+                    f"{means} has not freed the disks of {list(full)}: {cluster.describe(topic)}"
+                )
+            self._log(f"--- enlarging the disks of {still_full}, which uncommitted records fill")
+            for each in still_full:
+                cluster.host(each).disk.capacity = None
         await self._wait_in_sync()
         for each in full:
             cluster.host(each).disk.capacity = None
         await full_disks.free(cluster, topic, "DeleteTopics")
+
+    def _has_only_uncommitted_records(self, broker_id: int, topic: str) -> bool:
+        """Return whether a follower has deleted all of its committed records, and has more that its leader lacks.
+
+        docs/known-problems.md lists that case, and test_freeing_full_disks.py has its expected failure.
+        """
+        replicas = {
+            each: partition
+            for each, broker in self._cluster.brokers.items()
+            for partition in broker.replicas
+            if partition.topic == topic
+        }
+        follower = replicas.get(broker_id)
+        leader = next((each for each in replicas.values() if each.is_leader), None)
+        if follower is None or leader is None:
+            return False
+        has_deleted_all = follower.log_start_offset == leader.high_watermark
+        return has_deleted_all and follower.log_end_offset > leader.log_end_offset
 
     async def _stale_leader(self, victim: int) -> None:
         """Stop a broker so that it falls behind, and let it run alone for a while. Only an unclean election picks it."""

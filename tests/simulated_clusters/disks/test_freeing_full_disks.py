@@ -10,6 +10,7 @@ import trio
 from pykbroker.server.partitions.record_deletion import delete_records
 from pykbroker.server.upkeep.full_disks import RESERVE_FILE
 from tests.support.world import full_disks
+from tests.support.world.admin import create_topic_on
 from tests.support.world.cluster import Cluster
 from tests.support.world.decorators import in_world
 from tests.support.world.full_disks import EXPIRY_S, LARGE_SEGMENT_BYTES, MEANS, SMALL_SEGMENT_BYTES
@@ -108,6 +109,32 @@ async def test_disk_that_is_full_only_on_a_follower_is_freed(world, means, limit
         await cluster.wait_until(lambda: disk.room(1 << 40) > 4 << 20, 600)
         waited_s = trio.current_time() - started
     assert waited_s < limit_s
+
+
+KEEPS_ITS_TAIL = pytest.mark.xfail(
+    strict=True,
+    raises=AssertionError,
+    reason="a replica on a full disk does not fetch, and so does not truncate",
+)
+
+
+@pytest.mark.parametrize("means", ["DeleteTopics", pytest.param("DeleteRecords", marks=KEEPS_ITS_TAIL)])
+@in_world(delay_s=0.001, within_s=1000)
+async def test_disk_that_is_full_of_uncommitted_records_is_freed(world, means):
+    async with running(world, "zookeeper") as cluster:
+        former, successor = cluster.others(cluster.controller)
+        await create_topic_on(cluster, "bulk", former, successor)
+        await cluster.produce("bulk", b"committed")
+        cluster.block_link(former, successor)
+        await full_disks.fill(cluster, "bulk", [former], acks=1)
+        await cluster.wait_until(lambda: cluster.partition("bulk").leader == successor)
+        cluster.heal()
+
+        with trio.move_on_after(60):  # A request that frees no space can fail each time.
+            await full_disks.free(cluster, "bulk", means)
+        await trio.sleep(320)
+        free_bytes = cluster.host(former).disk.room(1 << 40)
+    assert free_bytes > 4 << 20
 
 
 @pytest.mark.parametrize("means", ["DeleteRecords", "retention.ms"])
