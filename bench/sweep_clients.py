@@ -177,7 +177,9 @@ class KafkaPython:
         return producer
 
     def _consumer(self, job: Job, config: dict[str, Any]) -> Any:
-        return self._subscribed(job, kafka.KafkaConsumer(**config))
+        consumer = self._subscribed(job, kafka.KafkaConsumer(**config))
+        consumer.partitions_for_topic(self.topic)  # See "A kafka-python consumer" in docs/clients.md.
+        return consumer
 
     def _subscribed(self, job: Job, consumer: Any) -> Any:
         if job["group"] == "none":
