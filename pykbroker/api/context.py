@@ -221,6 +221,7 @@ class Context:
 
     @property
     def controller_id(self) -> int:
+        """The controller ID to report. Worker threads must not read it, because it depends on Trio's clock."""
         return self.broker.controller_id
 
     def endpoint(self, broker_id: int) -> tuple[str, int] | None:

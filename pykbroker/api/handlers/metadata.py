@@ -55,12 +55,12 @@ def handle(ctx: Context, request: MetadataRequest) -> MaybeAwaitable[MetadataRes
     image: ClusterImage = ctx.broker.metadata.image
     if len(request.topics or image.topics) > MAX_INLINE_TOPICS:
         return _look_up_in_thread(ctx, request, image)
-    result = _look_up(ctx, request, image)
+    result = _look_up(ctx, request, image, ctx.controller_id)
     return _auto_create(ctx, request, result) if isinstance(result, PartialResult) else result
 
 
 async def _look_up_in_thread(ctx: Context, request: MetadataRequest, image: ClusterImage) -> MetadataResponse:
-    result = await ctx.run_in_thread(_look_up, ctx, request, image)
+    result = await ctx.run_in_thread(_look_up, ctx, request, image, ctx.controller_id)
     return await _auto_create(ctx, request, result) if isinstance(result, PartialResult) else result
 
 
@@ -72,11 +72,13 @@ class PartialResult(NamedTuple):
     missing: list[str]
 
 
-def _look_up(ctx: Context, request: MetadataRequest, image: ClusterImage) -> MetadataResponse | PartialResult:
+def _look_up(
+    ctx: Context, request: MetadataRequest, image: ClusterImage, controller_id: int
+) -> MetadataResponse | PartialResult:
     """Return the response, or the partial result if topics must be auto-created."""
     requested = request.topics
     if requested is None or (ctx.version == 0 and not requested and requested is not NO_TOPICS):
-        return _build_response(ctx, request, image, image.topics.values(), ())
+        return _build_response(ctx, request, image, controller_id, image.topics.values(), ())
     topics: list[TopicImage] = []
     errors: list[MetadataResponseTopic] = []
     missing: list[str] = []
@@ -97,13 +99,13 @@ def _look_up(ctx: Context, request: MetadataRequest, image: ClusterImage) -> Met
                 continue
         topics.append(topic)
     if not missing:
-        return _build_response(ctx, request, image, topics, errors)
+        return _build_response(ctx, request, image, controller_id, topics, errors)
     if request.allow_auto_topic_creation:
         if ctx.broker.config.boolean("auto.create.topics.enable"):
             return PartialResult(topics, errors, missing)
         ctx.broker.controller.topic_auto_creation.log_creation_disabled(missing)
     errors.extend(_error(_missing_code(name), name) for name in missing)
-    return _build_response(ctx, request, image, topics, errors)
+    return _build_response(ctx, request, image, controller_id, topics, errors)
 
 
 def error_response(ctx: Context, request: MetadataRequest, error: ApiError) -> MetadataResponse:
@@ -158,8 +160,10 @@ async def _auto_create(ctx: Context, request: MetadataRequest, result: PartialRe
                 code = _missing_code(name)  # In KRaft mode, Kafka responds before the creation can fail.
             errors.append(_error(client_code("Metadata", ctx.version, code), name))
     if len(topics) + len(errors) > MAX_INLINE_TOPICS:
-        return await ctx.run_in_thread(_build_response, ctx, request, image, topics, errors)
-    return _build_response(ctx, request, image, topics, errors)
+        return await ctx.run_in_thread(
+            _build_response, ctx, request, image, ctx.controller_id, topics, errors
+        )
+    return _build_response(ctx, request, image, ctx.controller_id, topics, errors)
 
 
 def _creatable_topics(ctx: Context, missing: list[str]) -> list[str]:
@@ -185,6 +189,7 @@ def _build_response(
     ctx: Context,
     request: MetadataRequest,
     image: ClusterImage,
+    controller_id: int,
     topics: Iterable[TopicImage],
     errors: Iterable[MetadataResponseTopic],
 ) -> MetadataResponse:
@@ -202,7 +207,7 @@ def _build_response(
     built.extend(errors)
 
     response = MetadataResponse(
-        brokers=brokers, cluster_id=image.cluster_id, controller_id=ctx.controller_id, topics=built
+        brokers=brokers, cluster_id=image.cluster_id, controller_id=controller_id, topics=built
     )
     if request.topics is not None and not request.topics:
         ctx.broker.on_controller_reported(ctx.connection, ctx.correlation_id, response.controller_id)

@@ -12,6 +12,7 @@ from typing import Any
 import pytest
 import trio
 
+from pykbroker.api.context import Context
 from pykbroker.api.handlers import metadata
 from pykbroker.api.long_requests import RequestThreads
 from pykbroker.errors import ApiError
@@ -203,21 +204,16 @@ class InterruptedThreads:
         return work(*arguments)
 
 
-async def second_response(
-    server: Server, meanwhile: Callable[[], None], then: Callable[[], None] = lambda: None
-) -> MetadataResponse:
-    """Send the same large Metadata request on two connections, and return the second response.
-
-    `meanwhile` is called while the first response is being built, and `then` after each response.
-    """
+def large_metadata_frame(server: Server) -> bytes:
+    """Create too many topics for the event loop to describe, and return a request for them."""
     names = [f"n{number}" for number in range(metadata.MAX_INLINE_TOPICS + 1)]
     server.broker.set_topics(*(topic(name, replicas=(0, 1)) for name in names))
-    server.dispatcher._threads = RequestThreads(InterruptedThreads(meanwhile))
-    frame = metadata_frame(*names)
-    for _ in range(2):
-        response = server.dispatcher.serve(server.connect(), frame, 0, len(frame))
-        received = b"".join(response if isinstance(response, list) else await response)
-        then()
+    return metadata_frame(*names)
+
+
+async def parse_metadata(response: Any) -> MetadataResponse:
+    """Wait for the dispatcher's response if necessary, and parse it."""
+    received = b"".join(response if isinstance(response, list) else await response)
     return MetadataResponse.parse(9, received, 9)[0]
 
 
@@ -229,22 +225,40 @@ async def test_broker_that_dies_while_a_response_is_built_is_offline_in_the_next
         server.broker.set_image(image._replace(brokers={0: image.brokers[0]}))
 
     with closing(server):
-        received = await second_response(server, kill_broker)
-        assert {tuple(each.partitions[0].offline_replicas) for each in received.topics} == {(1,)}
+        frame = large_metadata_frame(server)
+        server.dispatcher._threads = RequestThreads(InterruptedThreads(kill_broker))
+        await parse_metadata(server.dispatcher.serve(server.connect(), frame, 0, len(frame)))
+        second = await parse_metadata(server.dispatcher.serve(server.connect(), frame, 0, len(frame)))
+    assert {tuple(each.partitions[0].offline_replicas) for each in second.topics} == {(1,)}
 
 
-async def test_response_built_while_the_controller_changed_is_not_cached(
-    tmp_path: Path,
-) -> None:
+async def test_response_built_while_the_controller_changed_is_not_cached(tmp_path: Path) -> None:
     server = Server(tmp_path)
-
-    def set_controller(controller_id: int) -> None:
-        server.broker.controller_id = controller_id
-
     with closing(server):
-        assert (
-            await second_response(server, lambda: set_controller(-1), lambda: set_controller(0))
-        ).controller_id == 0
+        frame = large_metadata_frame(server)
+        pending = server.dispatcher.serve(server.connect(), frame, 0, len(frame))
+        server.broker.controller_id = -1
+        first = await parse_metadata(pending)
+        server.broker.controller_id = 0
+        second = await parse_metadata(server.dispatcher.serve(server.connect(), frame, 0, len(frame)))
+    assert (first.controller_id, second.controller_id) == (-1, 0)
+
+
+async def test_large_response_reads_the_controller_id_on_the_event_loop(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def controller_id(_: object) -> int:
+        """Use Trio's clock, as a broker does while it has no connection to the metadata store."""
+        trio.current_time()
+        return 0
+
+    server = Server(tmp_path)
+    monkeypatch.setattr(Context, "controller_id", property(controller_id))
+    with closing(server):
+        frame = large_metadata_frame(server)
+        response = await parse_metadata(server.dispatcher.serve(server.connect(), frame, 0, len(frame)))
+    assert response.controller_id == 0
+    assert {each.error_code for each in response.topics} == {0}
 
 
 def test_response_cache_size_is_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
