@@ -184,10 +184,21 @@ class Cluster:
             raise
 
     def metadata(self, request: MetadataRequest) -> MetadataResponse:
-        response = self._send_to_any(request)
-        self._addresses = {broker.node_id: (broker.host, broker.port) for broker in response.brokers}
-        self.controller = response.controller_id
-        return response
+        """Send a Metadata request, and record the brokers and the controller.
+
+        A response without brokers is retried, because it would look like an empty cluster. A broker sends one if it has
+        no metadata yet, or if the request has failed: before v13, the response has no error code of its own.
+        """
+        for _ in attempts():
+            response = self._send_to_any(request)
+            if response.brokers:
+                self._addresses = {broker.node_id: (broker.host, broker.port) for broker in response.brokers}
+                self.controller = response.controller_id
+                return response
+        raise BrokerUnavailable(
+            f"{format_address(self._bootstrap)}: this broker returns no cluster metadata;"
+            " check its log, or give another broker with --bootstrap-server"
+        )
 
     def nodes(self) -> Sequence[int]:
         """Return the IDs of the live brokers."""

@@ -124,6 +124,9 @@ def read_snapshot(cluster: Cluster) -> Snapshot:
 def read_snapshot_once(cluster: Cluster) -> Snapshot:
     ongoing = reassignment_requests.list_reassignments(cluster)
     metadata = cluster.metadata(MetadataRequest(topics=None, allow_auto_topic_creation=False))
+    for topic in metadata.topics:
+        if topic.error_code and not topic.partitions:  # Its replicas could be on any broker.
+            raise broker_error(topic.error_code, None, topic.name or "")
     partitions = partitions_by_key(metadata.topics)
     return Snapshot(
         brokers=cluster.nodes(),
