@@ -2,7 +2,8 @@
 
 An append blocks the event loop, and writing 80 MB takes 70 ms. So the bytes are written in advance to a .tmp file in
 the log's directory, which the next startup would remove. The append only writes the 16-byte prefix with the offset and
-leader epoch, and renames the file. After a crash, the batch is either completely in the log or not at all.
+leader epoch, and renames the file. A power cut before the next flush can leave zeros in place of the prefix, and
+recovery then truncates the segment. So after a crash, the batch is either completely in the log or not at all.
 
 The file is deleted if the log does not take it, because the batch is rejected, the client disconnects or the disk is
 full.

@@ -13,7 +13,7 @@ from pykbroker.testing.simulated.disk import MemoryDisk
 from tests.programs.simulation.data_loss_faults import DataLossInjector
 from tests.programs.simulation.run_context import BROKERS, TOPIC, InvariantViolation
 from tests.support.world import full_disks
-from wire.records.batch import MAGIC_OFFSET, iterate_batches
+from wire.records.batch import MAGIC_OFFSET, PREFIX_SIZE, iterate_batches
 
 # The files that the broker can rebuild from the segments, or do without.
 DERIVED_FILES = (
@@ -28,6 +28,19 @@ DERIVED_FILES = (
 DAMAGED = (0.1, 0.5)  # the share of those files
 DURATIONS_S = (1, 8, 20)
 FREED_WITHIN_S = 120.0 + full_disks.EXPIRY_S
+
+
+def batch_positions(segment: bytes | bytearray) -> list[int]:
+    """Return the positions of the complete batches in a segment after a power cut.
+
+    Raises:
+        CorruptBatch: The segment has damage that a power cut does not explain.
+    """
+    # A large batch's prefix is written after the rest of its file (batch_file.py), so a power cut can lose the prefix
+    # and keep the rest. Recovery then truncates the whole segment.
+    if segment.startswith(bytes(PREFIX_SIZE)):
+        return []
+    return [position for position, _ in iterate_batches(segment)]
 
 
 class FileFaultInjector(DataLossInjector):
@@ -64,7 +77,7 @@ class FileFaultInjector(DataLossInjector):
         if segments and (data := bytearray(disk.read(path := max(segments)))):
             self._log(f"--- damaging {path}")
             # Recovery keeps a damaged batch if it is the last flushed one, and log_durability.py checks that.
-            start = self._rng.choice([0, *(at for at, _ in iterate_batches(data))])
+            start = self._rng.choice([0, *batch_positions(data)])
             start += self._rng.randrange(MAGIC_OFFSET)
             data[start:] = self._rng.choice((b"\xff", b"\0")) * (len(data) - start)
             self._replace_file(disk, path, bytes(data))

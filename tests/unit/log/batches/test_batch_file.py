@@ -13,7 +13,7 @@ from pykbroker.log.batches.validate import header_of
 from pykbroker.log.log import Log
 from pykbroker.testing.simulated.disk import MemoryDisk
 from tests.support.log.log_contents import log_summary, segment_bases
-from wire.records.batch import iterate_batches, verify_crc
+from wire.records.batch import PREFIX_SIZE, iterate_batches, verify_crc
 from wire.records.record import Record, build_batch
 
 SMALL = build_batch([Record(0, 1000, b"k", b"v")])
@@ -145,6 +145,27 @@ def test_recovery_removes_a_leftover_batch_file(disk: MemoryDisk, open_log: Call
     assert offsets(open_log(found)) == [0]
     assert names(found) == [f"{0:020d}.log"]
     del checked
+
+
+@pytest.mark.parametrize("preallocate", [False, True])
+def test_recovery_truncates_a_large_batch_whose_prefix_was_lost(
+    disk: MemoryDisk, open_log: Callable[..., Log], preallocate: bool
+) -> None:
+    """A power cut keeps the rename and the first write to the file, and loses the write of the prefix."""
+    settings = {"preallocate": preallocate, "segment_bytes": 4096}
+    log = open_log(disk, **settings)
+    append(log, SMALL)
+    log.flush()
+    append(log, large())
+    found = disk.after_kill()
+    found.inode(log.segments[-1].handle.path).data[:PREFIX_SIZE] = bytes(PREFIX_SIZE)
+
+    recovered = open_log(found, recovery_point=log.recovery_point, **settings)
+
+    assert offsets(recovered) == [0]
+    assert any(path.endswith(".cut") for path in found.names)
+    assert append(recovered, large()) == 1
+    assert offsets(recovered) == [0, 1]
 
 
 def test_batch_prepared_before_a_log_directory_move_is_appended(
