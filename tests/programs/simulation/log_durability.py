@@ -293,8 +293,13 @@ def check_capped_checkpoints(broker: Broker, log: Log) -> None:
     key = log.topic, log.partition
     for directory in broker.log_dirs.dirs:
         checkpoints = directory.checkpoints
+        flushed_end = max(log.recovery_point, log.log_start_offset)
+        if checkpoints.recovery_points.offsets.get(key, 0) > flushed_end:
+            # More may be flushed than the log knows. After a log directory move, only the former directory has an entry
+            # until the next checkpoint, so a restart in between opens the log with a recovery point of 0.
+            flushed_end = min(end_after_power_cut(broker, log), log.log_end_offset)
         limits = {
-            checkpoints.recovery_points: max(log.recovery_point, log.log_start_offset),
+            checkpoints.recovery_points: flushed_end,
             checkpoints.high_watermarks: log.log_end_offset,
         }
         for file, limit in limits.items():
@@ -303,6 +308,18 @@ def check_capped_checkpoints(broker: Broker, log: Log) -> None:
                     f"{log.topic}-{log.partition} was truncated on broker {broker.id}, but {file.path} still has offset"
                     f" {file.offsets[key]}"
                 )
+
+
+def end_after_power_cut(broker: Broker, log: Log) -> int:
+    """Return the end offset that the log would have after losing all unsynced changes."""
+    key = log.topic, log.partition
+    disk = log.pool.files
+    assert isinstance(disk, MemoryDisk)
+    with crash_image(disk, Crash.NOTHING, random.Random(0)) as image:
+        manager = start_up(broker, image, Crash.NOTHING)
+        if key not in manager.deferred:
+            return 0
+        return open_deferred(manager, key, log.settings, 0).log_end_offset
 
 
 def start_up(broker: Broker, image: MemoryDisk, crash: Crash) -> LogManager:
