@@ -19,6 +19,7 @@ from pykbroker.log.recovery import segment_reader
 from pykbroker.testing.simulated.disk import Inode, MemoryDisk
 from pykbroker.testing.simulated.world import MemoryWorld
 from tests.programs.simulation.crash_images import Crash, crash_image
+from tests.programs.simulation.flush_check import check_flushed
 from tests.programs.simulation.log_durability import LogDurabilityCheck, check_capped_checkpoints
 from tests.programs.simulation.plans import plan_of
 from tests.programs.simulation.run_context import InvariantViolation
@@ -145,6 +146,37 @@ def test_truncation_check_detects_an_entry_that_covers_unflushed_records(path: s
         InvariantViolation, match=f"{path}/recovery-point-offset-checkpoint still has offset 5"
     ):
         check_capped_checkpoints(Mock(id=0, log_dirs=manager), log)
+
+
+def shrunk_log(disk: MemoryDisk, *, syncs_copy: bool) -> Log:
+    """Return a flushed `checkpointed_log` whose segment was replaced by a copy without the first record."""
+    _, log = checkpointed_log(disk)
+    log.flush()
+    log.increment_log_start_offset(1)
+    shrink = log.plan_shrink()
+    shrink.copy()
+    if syncs_copy:
+        shrink.sync()
+    assert log.shrink(shrink)
+    return log
+
+
+def test_flush_check_accepts_a_failed_append_to_a_shrunk_segment() -> None:
+    disk = MemoryDisk()
+    log = shrunk_log(disk, syncs_copy=True)
+    disk.capacity = disk.used_bytes + 10
+    with pytest.raises(OSError, match="No space left"):
+        log.append(build_batch([Record(0, 1000, b"k", b"v")]), 0, 1000)
+
+    assert disk.inode(log.segments.active.handle.path).unsynced
+    check_flushed(Mock(log=log))
+
+
+def test_flush_check_detects_a_shrunk_segment_with_unsynced_records() -> None:
+    log = shrunk_log(MemoryDisk(), syncs_copy=False)
+
+    with pytest.raises(InvariantViolation, match=r"the recovery point is 8, but .*01\.log is not synced"):
+        check_flushed(Mock(log=log))
 
 
 def test_checks_do_not_change_the_run() -> None:

@@ -64,11 +64,14 @@ def check_flushed(partition: Partition) -> None:
         with suppress(OSError):  # The segment is being deleted, or has no transaction index.
             # While a compacted segment has its temporary name, a power cut restores the segments that it replaces.
             # Likewise, it restores a first segment from which the deleted records were removed since the last flush.
+            # What a failed append has left after the last batch does not count, as in `MemoryDisk.is_synced`.
             is_shrunk = (
                 segment is log.segments[0]
                 and segment.base_offset > 0
                 and (log.flush_state.directory_changed or partition.flusher.is_flushing)
-                and not disk.inode(segment.handle.path).unsynced
+                and all(
+                    position >= segment.size for position, _, _ in disk.inode(segment.handle.path).unsynced
+                )
             )
             if not (segment.suffix or is_shrunk or disk.is_synced(segment.handle.path)):
                 raise InvariantViolation(f"{flushed}, but {segment.handle.path} is not synced")
