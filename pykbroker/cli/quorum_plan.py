@@ -18,7 +18,7 @@ from pykbroker.config.kraft_quorum import (
     plan_quorum_role,
 )
 from pykbroker.config.loading import MOUNTED_FILES, LoadedSettings
-from pykbroker.config.metadata_exposure import exposure_warnings
+from pykbroker.config.metadata_exposure import exposure_warnings, reject_authorizer_bypass
 from pykbroker.machine.network import reaches_listener
 from pykbroker.program_log import get_logger
 from pykbroker.text.addresses import bracket_host
@@ -34,7 +34,11 @@ logger = get_logger("pykbroker.settings")
 def plan_metadata_ports(
     config: BrokerConfig, paths: DataPaths, zookeeper_listen: str | None
 ) -> tuple[QuorumPlan | None, str | None]:
-    """Return the node's quorum plan and the --zookeeper-listen that applies, and warn about ports that are exposed."""
+    """Return the node's quorum plan and the --zookeeper-listen that applies, and warn about ports that are exposed.
+
+    Raises:
+        StartError: The settings contradict each other, or a port would bypass the authorizer.
+    """
     plan = plan_quorum(config, paths)
     listeners = () if plan is None else plan.listeners
     if plan is not None and zookeeper_listen is not None:
@@ -45,6 +49,7 @@ def plan_metadata_ports(
                 "Ignoring --zookeeper-listen: voters serve the metadata on their controller listeners"
             )
             zookeeper_listen = None
+    reject_authorizer_bypass(config, listeners, zookeeper_listen)
     for warning in exposure_warnings(config, listeners, zookeeper_listen):
         logger.warning("%s", warning)
     return plan, zookeeper_listen

@@ -1,15 +1,46 @@
-"""Warnings about ports that expose the metadata of a cluster whose other listeners are secured."""
+"""Checks of the ports that expose the metadata of a cluster whose other listeners are secured.
+
+The authorizer does not apply to a metadata port without authentication, and that port's clients can rewrite the ACLs. A
+node therefore refuses to open one, unless the settings give User:ANONYMOUS that access anyway. Kafka cannot run with the
+refused settings either, because its authorizer denies the nodes' own anonymous requests. Other exposures get a warning.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from pykbroker.config.authorizer import authorizer_settings
+from pykbroker.config.authorizer import SUPER_USERS, AuthorizerSettings, authorizer_settings
 from pykbroker.config.broker import LISTENER_PREFIX, BrokerConfig
 from pykbroker.config.listener_settings import ListenerSettings
 from pykbroker.config.listeners import ListenerAddress, broker_listeners
+from pykbroker.errors import ExitCode, StartError
 
 EXPOSED = "can read and change all cluster metadata, including SCRAM credentials and ACLs"
+ANONYMOUS = "User:ANONYMOUS"
+
+
+def reject_authorizer_bypass(
+    config: BrokerConfig, controller_listeners: Sequence[ListenerAddress], zookeeper_listen: str | None
+) -> None:
+    """Raise StartError if a metadata port without authentication would give access that the authorizer denies."""
+    if _allows_anonymous(authorizer_settings(config)):
+        return
+    for listener in controller_listeners:
+        if listener.protocol == "PLAINTEXT":
+            raise StartError(
+                f"the controller listener {listener} is PLAINTEXT, so it would bypass the authorizer: any client that"
+                f" reaches it {EXPOSED}. Map {listener.name} to SSL or SASL_SSL in listener.security.protocol.map;"
+                " `pykbroker manual security` has the settings, and the steps for a running cluster. To give clients"
+                f" without credentials full access instead, add {ANONYMOUS} to {SUPER_USERS}",
+                ExitCode.CONFIG,
+            )
+    if zookeeper_listen is not None:
+        raise StartError(
+            f"--zookeeper-listen {zookeeper_listen} has no authentication, so it would bypass the authorizer: any client"
+            f" that reaches it {EXPOSED}. Remove the option. To give clients without credentials full access instead,"
+            f" add {ANONYMOUS} to {SUPER_USERS}",
+            ExitCode.CONFIG,
+        )
 
 
 def exposure_warnings(
@@ -51,5 +82,8 @@ def is_security_configured(
 def _accepts_anonymous(config: BrokerConfig, listener: ListenerAddress) -> bool:
     if ListenerSettings(config, listener.name).text("ssl.client.auth") == "required":
         return False
-    authorizer = authorizer_settings(config)
-    return authorizer is None or authorizer.is_open or "User:ANONYMOUS" in authorizer.super_users
+    return _allows_anonymous(authorizer_settings(config))
+
+
+def _allows_anonymous(authorizer: AuthorizerSettings | None) -> bool:
+    return authorizer is None or authorizer.is_open or ANONYMOUS in authorizer.super_users

@@ -8,7 +8,6 @@ from typing import NamedTuple
 
 import trio
 
-from pykbroker.config.zookeeper_variables import is_zookeeper_variable
 from pykbroker.errors import ConfigError, StartError
 from pykbroker.machine.localhost import (
     IPV4_LOOPBACK,
@@ -69,21 +68,24 @@ class ClusterProcess:
         listen: HOST:PORT. Once the process has been ready, the attribute holds the actual port.
         arguments: Returns the arguments of `pykbroker` for an address. A restart gets the first host with the actual port.
         id: The broker ID, or -1 for other processes.
+        environ: Its environment, if that differs from the plan's.
     """
 
     def __init__(
-        self, plan: ClusterPlan, name: str, listen: str, arguments: Callable[[str], list[str]], id: int = -1
+        self,
+        plan: ClusterPlan,
+        name: str,
+        listen: str,
+        arguments: Callable[[str], list[str]],
+        id: int = -1,
+        environ: dict[str, str] | None = None,
     ) -> None:
         self.name, self.listen, self.id = name, listen, id
         self._has_default_host = plan.has_default_host
         self._bind_address = listen
         self.process: Child | None = None
-        self._arguments, self._environ = arguments, plan.environ()
-        if arguments(listen)[0] == "zookeeper":
-            # These variables describe the brokers, or some other ZooKeeper.
-            self._environ = {
-                name: value for name, value in self._environ.items() if not is_zookeeper_variable(name)
-            }
+        self._arguments = arguments
+        self._environ = plan.environ() if environ is None else environ
         self._is_forked = False  # forked, but not yet awaited by `start`
 
     def fork_early(self, fork: Fork, main: Callable[[list[str]], int]) -> None:

@@ -20,8 +20,10 @@ import trio
 from pykbroker.assembly.process import run_loop, stop_on_signals
 from pykbroker.cli.cluster.kill_one import kill_on_demand
 from pykbroker.cli.cluster.member import ClusterPlan, ClusterProcess, LineReader
+from pykbroker.cli.cluster.metadata_server import MetadataServer, open_server, secured_server
 from pykbroker.cli.cluster.view import POLL_INTERVAL_S, ClusterView
 from pykbroker.cli.registry_process import arguments_for
+from pykbroker.config.authorizer import authorizer_settings
 from pykbroker.config.data_directory import ignored_by_git, reject_broker_directory
 from pykbroker.config.listeners import broker_listeners
 from pykbroker.config.loading import NamedOptions, load, parse_listen_option
@@ -45,7 +47,6 @@ from pykbroker.text.addresses import bracket_host
 logger = get_logger(__name__)
 
 RESTART_BACKOFF_S = 2.0
-TICK_MS = 500  # The minimum session timeout is two ticks.
 CONTROLLER_LOOKUP_TIMEOUT_S = 2.0  # at shutdown
 
 
@@ -70,14 +71,9 @@ def run(plan: ClusterPlan, main: Callable[[list[str]], int]) -> int:
 def run_processes(
     plan: ClusterPlan, main: Callable[[list[str]], int], world: World, metadata_address: str
 ) -> int:
-    arguments = [f"--data-dir={plan.data_dir}/zk", f"--tick-ms={TICK_MS}", "--max-connections-per-ip=0"]
-    metadata_server = ClusterProcess(
-        plan,
-        "the metadata server",
-        metadata_address,
-        lambda listen: ["zookeeper", f"--listen={listen}", *arguments],
-    )
-    brokers = broker_processes(plan, metadata_server.listen, world.files)
+    server = plan_metadata_server(plan, metadata_address)
+    metadata_server = server.process
+    brokers = broker_processes(plan, server, world.files)
     # Until `serve` handles them, a signal would skip the orderly shutdown.
     with block_stop_signals(), ignored_by_git(world.files, plan.data_dir):
         create_broker_directories(plan, world.files)
@@ -90,6 +86,16 @@ def run_processes(
             for member in (*brokers, metadata_server):
                 if member.process is not None:
                     member.process.kill()  # in case `serve` could not stop it
+
+
+def plan_metadata_server(plan: ClusterPlan, address: str) -> MetadataServer:
+    try:
+        config = load(None, plan.environ(), plan.sets, NamedOptions(plan.listen)).config
+    except StartError:  # The brokers fail too, and report the error.
+        return open_server(plan, address)
+    if authorizer_settings(config) is None:
+        return open_server(plan, address)
+    return secured_server(plan, address, config)
 
 
 def create_broker_directories(plan: ClusterPlan, files: Files) -> None:
@@ -156,7 +162,7 @@ def known_cluster_id(files: Files, data_dir: str, brokers: int) -> list[str]:
     return []
 
 
-def broker_processes(plan: ClusterPlan, metadata_server: str, files: Files) -> list[ClusterProcess]:
+def broker_processes(plan: ClusterPlan, server: MetadataServer, files: Files) -> list[ClusterProcess]:
     name, host, port, _ = parse_listen_option(plan.listen)
     scheme = f"{name}://" if "://" in plan.listen else ""
     sets = [*known_cluster_id(files, plan.data_dir, plan.brokers), *plan.sets]
@@ -172,12 +178,12 @@ def broker_processes(plan: ClusterPlan, metadata_server: str, files: Files) -> l
         options = {
             "--broker-id": number,
             "--data-dir": f"{plan.data_dir}/{number}",
-            "--zookeeper": metadata_server,
             "--metrics": plan.metrics_address(number),
             "--log-level": plan.log_level,
         }
         arguments = [f"{option}={value}" for option, value in options.items() if value is not None]
         arguments += [f"--set={each}" for each in sets]
+        arguments += server.broker_arguments
         broker_port = port + number if port else 0
         if advertised_host is not None:
             arguments.append(f"--set=advertised.listeners={name}://{advertised_host}:{broker_port}")
@@ -187,6 +193,7 @@ def broker_processes(plan: ClusterPlan, metadata_server: str, files: Files) -> l
             f"{bracket_host(host)}:{broker_port}",
             lambda listen: ["serve", f"--listen={scheme}{listen}", *arguments],
             number,
+            plan.environ() | server.broker_variables,
         )
 
     return [*map(broker, range(plan.brokers))]
@@ -229,7 +236,7 @@ class Supervisor:
                 await nursery.start(self._supervise, self._registry)
                 ready_line += f"; schema registry at http://{self._registry.listen}"
             config = load(None, self._plan.environ(), self._plan.sets, NamedOptions(self._plan.listen)).config
-            if is_security_configured(config):
+            if is_security_configured(config) and authorizer_settings(config) is None:
                 address = self._metadata_server.listen
                 logger.warning(
                     "The metadata server at %s has no authentication: any local user %s", address, EXPOSED

@@ -207,6 +207,34 @@ def test_metadata_server_of_cluster(start: Start, tmp_path: Path) -> None:
     assert is_loopback_only(int(found[1]))
 
 
+@pytest.mark.parametrize("emulate", [[], ["--emulate=2.8"]])
+def test_metadata_server_of_cluster_with_an_authorizer(tmp_path: Path, emulate: list[str]) -> None:
+    """The data also survives the change from one kind of server to the other."""
+    authorizer = {
+        "authorizer.class.name": "kafka.security.authorizer.AclAuthorizer",
+        "super.users": "User:ANONYMOUS",
+    }
+    for run, settings in enumerate([{}, authorizer, {}]):
+        cluster = ServerProcess(
+            tmp_path, "1", "--log-level=info", *emulate, command="cluster", settings=settings
+        )
+        try:
+            with SocketClient(cluster.start().address) as client:
+                topics = client.call("Metadata", 9, topics=None).topics
+                assert sorted(each.name for each in topics) == [f"t{each}" for each in range(run)]
+                client.create_topic(f"t{run}")
+            if settings:
+                assert "WARNING" not in cluster.err
+                found = re.search(rf"The metadata quorum is at {LOOPBACK}:(\d+)", cluster.err)
+                assert found
+                assert is_loopback_only(int(found[1]))
+                assert b"Mode: " not in exchange(int(found[1]), b"srvr")
+            assert cluster.stop() == 0
+        finally:
+            cluster.kill()
+    assert not (cluster.data_dir / "log").exists()
+
+
 def test_schema_registry(start: Start) -> None:
     port = free_port()
     start(f"--listen={LOOPBACK}:{free_port()}", f"--schema-registry={port}")

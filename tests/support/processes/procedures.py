@@ -23,7 +23,9 @@ from pykbroker_conformance.harness.process import free_port
 from tests.support.processes.process import ENVIRON, PYKBROKER, ServerProcess
 from tests.support.waiting import DEADLINE_S
 
-ADDRESS = re.compile(r"(?:\b(?P<host>[a-ez]|localhost|127\.0\.0\.1)|(?<=//)):(?P<port>9092|9093|9308|2181)\b")
+ADDRESS = re.compile(
+    r"(?:\b(?P<host>[a-ez]|localhost|127\.0\.0\.1)|(?<=//)):(?P<port>9092|9093|9094|9308|2181)\b"
+)
 STAND_INS = f"""
 pykbroker() {{ {shlex.join(PYKBROKER)} "$@"; }}
 scp() {{ cp "../${{1/://}}" "$2"; }}

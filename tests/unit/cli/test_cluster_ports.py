@@ -29,5 +29,6 @@ def test_metadata_port_is_reserved_while_its_server_is_down(tmp_path, monkeypatc
 
 def test_each_broker_advertises_its_own_port():
     plan = ClusterPlan(brokers=2, listen="127.0.0.1:9092", data_dir="/data", has_default_host=True)
-    _, second = supervisor.broker_processes(plan, "127.0.0.1:2181", MemoryDisk())
+    server = supervisor.plan_metadata_server(plan, "127.0.0.1:2181")
+    _, second = supervisor.broker_processes(plan, server, MemoryDisk())
     assert "--set=advertised.listeners=PLAINTEXT://127.0.0.1:9093" in second._arguments(second.listen)

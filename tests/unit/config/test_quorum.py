@@ -10,7 +10,7 @@ from pykbroker.cli.quorum_plan import plan_metadata_ports
 from pykbroker.config.kraft_quorum import INITIAL_CONTROLLERS_FILE, SERVERS, QuorumPlan, plan_quorum_role
 from pykbroker.config.loading import LoadedSettings, load
 from pykbroker.config.metadata_exposure import exposure_warnings
-from pykbroker.errors import ConfigError
+from pykbroker.errors import ConfigError, ExitCode, StartError
 from pykbroker.machine import network
 
 VOTERS = "1@kafka-1:9093,0@kafka-0:9093,2@kafka-2:9093"
@@ -218,7 +218,8 @@ SSL_CONTROLLER = {"listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,CONTROL
     ("more", "expected"),
     [
         ({}, None),
-        (AUTHORIZER, "is PLAINTEXT"),
+        (AUTHORIZER | {"super.users": "User:ANONYMOUS"}, "is PLAINTEXT"),
+        (AUTHORIZER | {"allow.everyone.if.no.acl.found": "true"}, "is PLAINTEXT"),
         ({"listener.security.protocol.map": "PLAINTEXT:SSL"}, "is PLAINTEXT"),
         ({"sasl.mechanism.controller.protocol": "PLAIN"}, "is PLAINTEXT"),
         ({"listener.name.controller.ssl.client.auth": "required"}, "is PLAINTEXT"),
@@ -244,6 +245,45 @@ def test_zookeeper_listen_in_a_secured_broker_gets_a_warning() -> None:
     assert not list(exposure_warnings(load().config, (), "127.0.0.1:2181"))
     (warning,) = exposure_warnings(settings(0, **AUTHORIZER).config, (), "127.0.0.1:2181")
     assert warning.startswith("--zookeeper-listen 127.0.0.1:2181 has no authentication")
+
+
+SECOND_LISTENER = {
+    "listeners": "PLAINTEXT://:9092,SECURE://:9094,CONTROLLER://:9093",
+    "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,SECURE:SSL,CONTROLLER:PLAINTEXT",
+    "controller.listener.names": "SECURE,CONTROLLER",
+}
+STANDALONE = {"listeners": "PLAINTEXT://:9092", "roles": "", "voters": ""}
+
+
+@pytest.mark.parametrize(
+    ("more", "zookeeper_listen"),
+    [
+        ({}, None),
+        ({"roles": "controller"}, None),
+        ({"voters": "0@localhost:9193"}, None),
+        ({"listeners": "PLAINTEXT://:9092"}, None),
+        (SECOND_LISTENER, None),
+        (STANDALONE, "127.0.0.1:2181"),
+    ],
+    ids=["voter", "controller", "only voter", "implied listener", "second listener", "zookeeper-listen"],
+)
+def test_open_metadata_port_needs_an_authorizer_that_allows_anonymous_clients(more, zookeeper_listen) -> None:
+    def start(authorizer: dict[str, str]) -> None:
+        loaded = settings(0, **more, **AUTHORIZER, **authorizer)
+        plan_metadata_ports(loaded.config, loaded.paths, zookeeper_listen)
+
+    with pytest.raises(StartError, match=r"would bypass the authorizer.*User:ANONYMOUS") as raised:
+        start({"super.users": "User:admin"})
+    assert raised.value.exit_code == ExitCode.CONFIG
+    start({"super.users": "User:admin;User:ANONYMOUS"})
+    start({"allow.everyone.if.no.acl.found": "true"})
+
+
+@pytest.mark.parametrize(("node", "more"), [(0, SSL_CONTROLLER), (7, {"roles": "broker"})])
+def test_node_with_an_authorizer_and_no_open_metadata_port_starts(node, more) -> None:
+    loaded = settings(node, **more, **AUTHORIZER)
+    found, _ = plan_metadata_ports(loaded.config, loaded.paths, None)
+    assert found is not None
 
 
 def test_ssl_client_auth_for_the_controller_listener_is_not_reported_as_unused() -> None:

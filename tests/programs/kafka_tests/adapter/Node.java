@@ -107,9 +107,12 @@ public final class Node {
         return config.processRoles().size() == 2;
     }
 
-    /** A combined node is one process only if it is alone, because tests stop a broker and expect its controller to continue. */
+    /**
+     * A combined node is one process only if it is alone, because tests stop a broker and expect its controller to continue.
+     * With an authorizer, the controller needs a super user that the broker must not have.
+     */
     boolean isOneProcess() {
-        return isCombined() && cluster().allMatch(node -> node.config.nodeId() == config.nodeId());
+        return isCombined() && !hasAuthorizer() && cluster().allMatch(node -> node.config.nodeId() == config.nodeId());
     }
 
     boolean hasAuthorizer() {

@@ -48,6 +48,8 @@ public final class Settings {
         Path home = Files.createTempDirectory("node");
         setRole(home);
         Plugins.replace(values);
+        // Kafka's tests identify the brokers on a PLAINTEXT controller listener with a principal builder.
+        if (!isBroker && node.hasAuthorizer()) values.merge("super.users", "User:ANONYMOUS", (a, b) -> a + ";" + b);
         setListeners();
         setVoters();
         if (isBroker) copyClusterSettings();
