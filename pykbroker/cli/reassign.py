@@ -13,6 +13,7 @@ from pykbroker.cli.reassigning.delays import format_partitions
 from pykbroker.cli.reassigning.election import elect_without_waiting
 from pykbroker.cli.reassigning.mover import Mover, unfinished_moves
 from pykbroker.cli.reassigning.preview import print_preview, require_free_space
+from pykbroker.cli.reassigning.replica_placement import Assignment
 from pykbroker.cli.reassigning.snapshot import (
     Disks,
     Snapshot,
@@ -21,7 +22,6 @@ from pykbroker.cli.reassigning.snapshot import (
     read_whole_cluster,
 )
 from pykbroker.cli.reassigning.throttle import Throttle
-from pykbroker.cli.replica_placement import Assignment
 from pykbroker.cli.tables import print_line, print_lines, print_rows
 from pykbroker.client import TopicPartition, reassignment_requests
 from pykbroker.client.cluster import RETRY_BACKOFF_S

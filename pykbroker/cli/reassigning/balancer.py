@@ -1,7 +1,8 @@
 """Spreads replicas evenly over brokers, with the fewest copies. It has no I/O, and its result is deterministic.
 
-A placement must obey the rack rule: every rack gets one replica of a partition before any rack gets two. Among such
-placements, the balancer finds the best one by these goals, of which an earlier one always wins:
+A placement must obey the rack rule: a partition's racks differ by at most one replica, as far as they have brokers for it.
+Four replicas in two racks are therefore two and two, and the loss of either rack leaves two. Among such placements, the
+balancer finds the best one by these goals, of which an earlier one always wins:
 
 1. Each topic is as even as possible: the brokers' counts differ by at most one, unless racks or pinned replicas prevent it.
 2. The brokers' totals are as even as possible.
@@ -17,9 +18,9 @@ a sequence of moves in which each broker but the first and the last gains one re
   If there is none, the number of copies is the minimum. With thousands of partitions, it may give up before its last few
   savings (`MAX_SAVING_STEPS`).
 
-The graph has four kinds of nodes. A replica leaves its `Share` through its `Seat`, and arrives in another share:
+The graph has three kinds of nodes. A replica leaves its `Share` through its `Seat`, and arrives in another share:
 
-    broker -> Share -> Seat in its rack [-> Seat in ANY_RACK -> Seat in another rack] -> Share -> broker
+    broker -> Share -> Seat in its rack [-> Seat in a rack with fewer replicas] -> Share -> broker
 
 A chain keeps a topic even if it enters the topic at a share of n replicas, and leaves it at a share of n - 1, because
 the two only exchange their counts. The nodes inside a topic therefore carry that n, as their `level`.
@@ -33,7 +34,6 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict, deque
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
-from enum import Enum, auto
 from hashlib import sha256
 from itertools import pairwise
 from typing import NamedTuple
@@ -62,10 +62,6 @@ class Demand(NamedTuple):
     pinned: Sequence[int] = ()
 
 
-class Junction(Enum):
-    ANY_RACK = auto()
-
-
 class Share(NamedTuple):
     """A node of the graph: the replicas of one topic on one broker."""
 
@@ -78,7 +74,7 @@ class Seat(NamedTuple):
     """A node of the graph: a replica that has left its broker, and needs another one in this rack."""
 
     partition: TopicPartition
-    rack: str | Junction | None
+    rack: str | None
     level: int
 
 
@@ -159,26 +155,35 @@ class Balancer:
             self._apply(cycle)
 
     def _keep_valid_replicas(self, partition: TopicPartition) -> None:
+        """Add the pinned replicas, and as many from `start` as the rack rule allows."""
         demand = self._demands[partition]
-        placed = self.placed[partition]
         for broker in demand.pinned:
             self._add(partition, broker)
-        for broker in demand.start:
-            if len(placed) == demand.size or not self._may_receive(partition, broker):
-                continue
-            empty_racks = self._empty_racks(partition)
-            has_spare_replica = demand.size - len(placed) > len(empty_racks)
-            if has_spare_replica or self._rack_of(broker) in empty_racks:
+        if len(demand.pinned) == demand.size:
+            return
+
+        keepable = [broker for broker in demand.start if self._may_receive(partition, broker)]
+        planned = list(demand.pinned)
+        while keepable and len(planned) < demand.size:
+            racks = self._emptiest_racks(demand, planned)
+            broker = next((each for each in keepable if self._rack_of(each) in racks), None)
+            if broker is None:
+                # This only reserves a place in the rack. `_add_missing_replicas` chooses the broker.
+                planned.append(next(self._free_brokers(demand, planned, racks[0])))
+            else:
+                keepable.remove(broker)
+                planned.append(broker)
                 self._add(partition, broker)
 
     def _add_missing_replicas(self, partition: TopicPartition) -> None:
+        demand = self._demands[partition]
+        placed = self.placed[partition]
         counts = self._counts[partition[0]]
-        while len(self.placed[partition]) < self._demands[partition].size:
+        while len(placed) < demand.size:
             candidates = [
                 broker
-                for rack in self._empty_racks(partition) or self._racks
-                for broker in self._brokers_in[rack]
-                if self._may_receive(partition, broker)
+                for rack in self._emptiest_racks(demand, placed)
+                for broker in self._free_brokers(demand, placed, rack)
             ]
             self._add(partition, min(candidates, key=lambda each: (counts[each], self._totals[each])))
 
@@ -353,17 +358,14 @@ class Balancer:
 
     def _arcs_of_seat(self, seat: Seat, may_copy: bool) -> Iterator[tuple[Node, int]]:
         partition, rack, level = seat
-        if rack is Junction.ANY_RACK:
-            for other in self._empty_racks(partition) or self._racks:
-                yield Seat(partition, other, level), 0
-            return
         demand = self._demands[partition]
+        placed = self.placed[partition]
         receivers = demand.candidates if may_copy else demand.holders
         for broker in receivers:
-            if self._rack_of(broker) == rack and self._may_receive(partition, broker):
+            if broker not in placed and self._rack_of(broker) == rack and broker in demand.candidates:
                 yield Share(partition[0], broker, level), self._is_copy(partition, broker)
-        if self._empty_racks(partition) or self._replicas_in(partition, rack) > 1:
-            yield Seat(partition, Junction.ANY_RACK, level), 0
+        for other in self._racks_with_fewer(partition, rack):
+            yield Seat(partition, other, level), 0
 
     def _apply(self, chain: Sequence[Node]) -> None:
         for node, successor in pairwise(chain):
@@ -389,26 +391,39 @@ class Balancer:
         return broker in self._demands[partition].candidates and broker not in self.placed[partition]
 
     def _may_move(self, partition: TopicPartition, source: int, target: int) -> bool:
-        """Return whether the target may take over the source's replica, so that the partition is in no fewer racks."""
+        """Return whether the target may take over the source's replica, without breaking the rack rule."""
         if not self._may_receive(partition, target):
             return False
         source_rack = self._rack_of(source)
         target_rack = self._rack_of(target)
-        return (
-            source_rack == target_rack
-            or self._replicas_in(partition, source_rack) > 1
-            or self._replicas_in(partition, target_rack) == 0
-        )
+        return source_rack == target_rack or target_rack in self._racks_with_fewer(partition, source_rack)
+
+    def _racks_with_fewer(self, partition: TopicPartition, rack: str | None) -> list[str | None]:
+        """Return the racks to which a replica may move from this one. Such a move only exchanges their counts."""
+        used = list(map(self._rack_of, self.placed[partition]))
+        count = used.count(rack)
+        return [other for other in self._racks if used.count(other) < count]
 
     def _is_copy(self, partition: TopicPartition, broker: int) -> bool:
         return broker not in self._demands[partition].holders
 
-    def _replicas_in(self, partition: TopicPartition, rack: str | None) -> int:
-        return sum(self._rack_of(broker) == rack for broker in self.placed[partition])
+    def _emptiest_racks(self, demand: Demand, placed: Sequence[int]) -> list[str | None]:
+        """Return the racks that may get the next replica: those with the fewest, among those with a free broker."""
+        if len(self._racks) == 1:
+            return list(self._racks)
+        used = list(map(self._rack_of, placed))
+        if unused := [rack for rack in self._racks if rack not in used]:
+            return unused
+        counts = {
+            rack: used.count(rack)
+            for rack in self._racks
+            if next(self._free_brokers(demand, placed, rack), None) is not None
+        }
+        fewest = min(counts.values(), default=0)
+        return [rack for rack, count in counts.items() if count == fewest]
 
-    def _empty_racks(self, partition: TopicPartition) -> list[str | None]:
-        used = set(map(self._rack_of, self.placed[partition]))
-        return [rack for rack in self._racks if rack not in used]
+    def _free_brokers(self, demand: Demand, placed: Sequence[int], rack: str | None) -> Iterator[int]:
+        return (each for each in self._brokers_in[rack] if each in demand.candidates and each not in placed)
 
 
 def path_to(end: Node, parents: Mapping[Node, Node | None]) -> list[Node]:

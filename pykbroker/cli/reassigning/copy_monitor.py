@@ -10,8 +10,8 @@ from collections import deque
 from collections.abc import Mapping
 from typing import NamedTuple
 
+from pykbroker.cli.reassigning.replica_placement import Assignment
 from pykbroker.cli.reassigning.snapshot import Disks, PartitionState
-from pykbroker.cli.replica_placement import Assignment
 from pykbroker.client import TopicPartition
 from pykbroker.client.log_dir_requests import replica_sizes
 from pykbroker.text.words import format_bytes

@@ -29,6 +29,7 @@ from pykbroker.cli.progress import Progress
 from pykbroker.cli.reassigning.copy_monitor import CopyMonitor
 from pykbroker.cli.reassigning.delays import REPORT_AFTER_MS, Delays, format_partitions
 from pykbroker.cli.reassigning.election import PreferredElection
+from pykbroker.cli.reassigning.replica_placement import Assignment
 from pykbroker.cli.reassigning.snapshot import (
     Disks,
     PartitionState,
@@ -37,7 +38,6 @@ from pykbroker.cli.reassigning.snapshot import (
     read_reachable_disks,
 )
 from pykbroker.cli.reassigning.throttle import Throttle
-from pykbroker.cli.replica_placement import Assignment
 from pykbroker.client import TopicPartition, reassignment_requests
 from pykbroker.client.cluster import Cluster
 from pykbroker.client.errors import BrokerUnavailable, CommandError

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Collection, Sequence
 
+from pykbroker.cli.reassigning.replica_placement import Assignment, Racks, place_replicas, replace_brokers
 from pykbroker.cli.reassigning.snapshot import Disks, Snapshot
-from pykbroker.cli.replica_placement import Assignment, Racks, place_replicas, replace_brokers
 from pykbroker.client import TopicPartition
 from pykbroker.client.errors import CommandError, print_notice
 from pykbroker.text.words import pluralize

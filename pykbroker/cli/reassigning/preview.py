@@ -6,8 +6,8 @@ import sys
 from collections import Counter, defaultdict
 from collections.abc import Sequence
 
+from pykbroker.cli.reassigning.replica_placement import Assignment
 from pykbroker.cli.reassigning.snapshot import Disks, Snapshot
-from pykbroker.cli.replica_placement import Assignment
 from pykbroker.cli.tables import print_rows
 from pykbroker.client.errors import CommandError, print_notice
 from pykbroker.client.log_dir_requests import LogDirs, replica_sizes, usable_log_dirs

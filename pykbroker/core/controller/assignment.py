@@ -2,14 +2,16 @@
 
 First replicas are assigned round-robin from a random start, so that leaders are spread even across topics with few
 partitions. The other replicas follow at a shift that grows by one after each round, so that the load of a failed broker
-falls on all others. With racks, the order alternates between them, and a rack gets a second replica only when every
-rack has one.
+falls on all others. With racks, the order alternates between them, and each replica goes to a rack that has the fewest
+so far. A partition's racks therefore differ by at most one replica, as far as they have brokers.
 
-Kafka counterpart: AdminUtils.assignReplicasToBrokers.
+Kafka counterpart: AdminUtils.assignReplicasToBrokers, which spreads only the first replica of each rack.
 """
 
 from __future__ import annotations
 
+import itertools
+from collections import Counter
 from collections.abc import Mapping, Sequence
 
 from pykbroker.errors import ApiError
@@ -70,18 +72,20 @@ def assign_replicas(
 def _partition_replicas(
     order: Sequence[int], racks: Mapping[int, str | None], first: int, shift: int, count: int
 ) -> Replicas:
-    chosen = [order[first]]
-    seen_racks = {racks[order[first]]}
-    all_racks = set(racks.values())
-    attempt = 0
+    rack_sizes = Counter(racks.values())
+    chosen: list[int] = []
+    # The replicas in each rack that still has a broker without one.
+    open_racks = dict.fromkeys(rack_sizes, 0)
+    steps = itertools.chain([0], (1 + attempt % (len(order) - 1) for attempt in itertools.count(shift)))
     while len(chosen) < count:
-        step = 1 + (shift + attempt) % (len(order) - 1)
-        attempt += 1
-        broker = order[(first + step) % len(order)]
+        broker = order[(first + next(steps)) % len(order)]
         rack = racks[broker]
-        if broker not in chosen and (rack not in seen_racks or seen_racks == all_racks):
-            chosen.append(broker)
-            seen_racks.add(rack)
+        if broker in chosen or open_racks[rack] > min(open_racks.values()):
+            continue
+        chosen.append(broker)
+        open_racks[rack] += 1
+        if open_racks[rack] == rack_sizes[rack]:
+            del open_racks[rack]
     return tuple(chosen)
 
 

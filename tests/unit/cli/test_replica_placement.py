@@ -10,7 +10,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from pykbroker.cli.reassigning import balancer
-from pykbroker.cli.replica_placement import place_replicas, replace_brokers
+from pykbroker.cli.reassigning.replica_placement import place_replicas, replace_brokers
 from pykbroker.client.errors import CommandError
 from tests.support.seeds import seeded_random
 
@@ -21,9 +21,10 @@ def clusters(draw, max_brokers=7, max_topics=6, max_width=6, has_one_factor=Fals
     brokers = list(range(draw(st.integers(1, max_brokers))))
     racks = {}
     if has_racks and draw(st.booleans()):
-        racks = {broker: draw(st.sampled_from("aabbcd")) for broker in range(max_brokers + 2)}
+        names = draw(st.sampled_from(["ab", "aabbcd"]))
+        racks = {broker: draw(st.sampled_from(names)) for broker in range(max_brokers + 2)}
     former = list(range(draw(st.integers(1, len(brokers) + 2))))
-    factors = st.integers(1, min(len(brokers), len(former), 4))
+    factors = st.integers(1, min(len(brokers), len(former), 6))
     if has_one_factor:
         factors = st.just(draw(factors))
     current = {}
@@ -75,8 +76,8 @@ def cost(current, plan):
 def allowed_replica_sets(size, brokers, racks, pinned=()):
     others = [each for each in brokers if each not in pinned]
     choices = [(*pinned, *added) for added in combinations(others, size - len(pinned))]
-    most_racks = max(len({racks.get(each) for each in choice}) for choice in choices)
-    return [choice for choice in choices if len({racks.get(each) for each in choice}) == most_racks]
+    unevenness = {choice: sum(n * n for n in Counter(map(racks.get, choice)).values()) for choice in choices}
+    return [choice for choice in choices if unevenness[choice] == min(unevenness.values())]
 
 
 def lowest_cost(current, choices):
@@ -107,7 +108,7 @@ def test_replicas_and_leaders_differ_by_at_most_one(cluster):
 
 
 @settings(max_examples=150)
-@given(clusters(max_brokers=4, max_topics=3, max_width=3, has_one_factor=True), st.data())
+@given(clusters(max_brokers=5, max_topics=3, max_width=3, has_one_factor=True), st.data())
 @pytest.mark.slower
 def test_no_plan_is_more_even_or_has_fewer_copies(cluster, data):
     """The partitions that are not selected count as load."""
@@ -171,6 +172,15 @@ def test_small_rack_keeps_a_replica_of_every_partition():
     plan = place_replicas(current, current, range(4), racks)
     assert Counter(each for replicas in plan.values() for each in replicas) == {0: 12, 1: 4, 2: 4, 3: 4}
     assert leader_spreads(plan, range(4)) == (1, 0)
+
+
+@pytest.mark.parametrize("grown", ["ababab", "abababa", "abababab"])
+def test_four_replicas_end_as_two_in_each_rack(grown):
+    """Half of the partitions start with three replicas in one rack."""
+    racks = dict(enumerate(grown))
+    current = round_robin([12], brokers=6, factor=4) | {("old", index): [0, 2, 4, 1] for index in range(12)}
+    plan = place_replicas(current, current, list(racks), racks)
+    assert {"".join(sorted(map(racks.get, replicas))) for replicas in plan.values()} == {"aabb"}
 
 
 def test_needless_copies_are_undone(monkeypatch):

@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections import Counter
 
 import pytest
+from hypothesis import given
+from hypothesis import strategies as st
 
 from pykbroker.core.controller.assignment import assign_replicas, rack_alternated
 from pykbroker.errors import ApiError
@@ -34,6 +36,18 @@ def test_every_rack_gets_a_replica_before_any_gets_two() -> None:
         assert len({racks[broker] for broker in replicas}) == 3
     for replicas in assign_replicas(racks, 30, 5, start=1, shift=4):
         assert len(set(replicas)) == 5
+
+
+@given(st.text("abc", min_size=1, max_size=9), st.data())
+def test_racks_of_a_partition_differ_by_at_most_one_replica(names, data) -> None:
+    racks = dict(enumerate(names))
+    factor = data.draw(st.integers(1, len(racks)))
+    start, shift = data.draw(st.tuples(*2 * [st.integers(0, len(racks) - 1)]))
+    for replicas in assign_replicas(racks, 20, factor, start=start, shift=shift):
+        assert len(set(replicas)) == factor
+        counts = Counter(map(racks.get, replicas))
+        with_free_broker = {rack for broker, rack in racks.items() if broker not in replicas}
+        assert all(max(counts.values()) - counts[rack] <= 1 for rack in with_free_broker)
 
 
 def test_racks_are_ignored_if_a_broker_has_none() -> None:

@@ -2,7 +2,7 @@
 
 As far as racks allow, the brokers' numbers of replicas differ by at most one, both within each topic and in total, and
 so do their numbers of preferred leaders. The plan has the fewest copies that achieve this for the replicas
-(reassigning/balancer.py). It then chooses each leader among the partition's replicas, which copies nothing.
+(balancer.py). It then chooses each leader among the partition's replicas, which copies nothing.
 
 With one replication factor, even replicas always permit even leaders. With several they may not: a broker whose
 partitions all have a single replica must lead them all. The plan then chooses the leaders first, among all brokers, and
