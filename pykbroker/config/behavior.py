@@ -51,6 +51,8 @@ class Behavior:
     """How long Metadata returns that error. librdkafka asks twice in a row, and Kafka is not done by then."""
     assigns_offline_brokers = True
     """Whether new partitions may get replicas on brokers that are down. [replicas-on-stopped-broker]"""
+    adds_partitions_during_reassignment = True
+    """Whether CreatePartitions works while the topic is being reassigned. [partitions-during-reassignment]"""
     checks_partition_count_first = False
     """Whether CreateTopics reports an invalid partition count before any other error."""
     normalizes_created_configs = True

@@ -19,6 +19,7 @@ from pykbroker.core.cluster.topics import CLUSTER_METADATA_TOPIC, invalid_topic_
 from pykbroker.core.cluster.znodes import new_partition, topic_path
 from pykbroker.core.controller.assignment import Replicas, assign_replicas
 from pykbroker.core.controller.leader_election import incarnations_of
+from pykbroker.core.controller.reassignment import is_reassigning, target_replicas
 from pykbroker.errors import ApiError
 from wire.errors import ErrorCode
 
@@ -294,7 +295,7 @@ def plan_partitions(
     topic = image.topics.get(name)
     if topic is None:
         raise ApiError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, f"The topic '{name}' does not exist.")
-    if any(each.adding or each.removing for each in topic.partitions):
+    if not behavior.adds_partitions_during_reassignment and any(map(is_reassigning, topic.partitions)):
         raise ApiError(
             ErrorCode.REASSIGNMENT_IN_PROGRESS,
             f"A partition reassignment is in progress for the topic '{name}'. Try again when it is done.",
@@ -330,7 +331,7 @@ def _added_replicas(
     assignments: Sequence[Replicas] | None,
     behavior: Behavior,
 ) -> Sequence[Replicas]:
-    factor = len(topic.partitions[0].replicas)
+    factor = len(target_replicas(topic.partitions[0]))
     racks = racks_for_new_partitions(image)
     if assignments is not None:
         if len(assignments) != count:

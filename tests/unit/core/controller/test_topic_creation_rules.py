@@ -6,6 +6,7 @@ from collections.abc import Mapping
 
 import pytest
 
+from pykbroker.config.broker import BrokerConfig
 from pykbroker.core.cluster.image import BrokerImage, ClusterImage, PartitionImage, TopicImage
 from pykbroker.core.controller.topic_creation_rules import (
     NewPartitions,
@@ -172,8 +173,23 @@ def test_invalid_partition_request_is_rejected(
     assert expected_message in (refused.value.message or "")
 
 
-def test_no_partitions_are_added_during_a_reassignment() -> None:
+@pytest.mark.parametrize(
+    ("moving", "factor"),
+    [
+        (PartitionImage(0, 0, 0, (0,), (0, 1), adding=(1,)), 2),
+        (PartitionImage(0, 0, 0, (0,), (1, 0), adding=(1,), removing=(0,)), 1),
+    ],
+)
+def test_partitions_added_during_a_reassignment_get_its_replication_factor(moving, factor) -> None:
+    image = cluster().with_topics([TopicImage("m", b"\x02" * 16, (moving,))])
+    topic, (added,) = plan_partitions(image, NewPartitions("m", 2))
+    assert topic.partitions == (moving, added)
+    assert len(added.replicas) == factor
+
+
+def test_emulated_zookeeper_mode_adds_no_partitions_during_a_reassignment() -> None:
     moving = TopicImage("m", b"\x02" * 16, (PartitionImage(0, 0, 0, (0,), (0, 1), adding=(1,)),))
+    behavior = BrokerConfig({"pykbroker.emulate": "3.9"}).behavior
     with pytest.raises(ApiError) as refused:
-        plan_partitions(cluster().with_topics([moving]), NewPartitions("m", 2))
+        plan_partitions(cluster().with_topics([moving]), NewPartitions("m", 2), behavior=behavior)
     assert refused.value.code is ErrorCode.REASSIGNMENT_IN_PROGRESS
