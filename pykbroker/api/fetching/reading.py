@@ -146,13 +146,14 @@ class FetchPass(Findings):
     def _read_for_follower(self, requested: SessionPartition, partition: Partition, limit: int) -> None:
         """Add the records up to the log end offset, or only the offsets if the follower is throttled."""
         fetch = self.fetch
-        if partition.is_leader_throttled and is_follower_throttled(fetch, partition):
+        is_throttled = partition.is_leader_throttled and fetch.replica_id not in partition.isr
+        if is_throttled and is_sending_rate_exceeded(fetch):
             result = read_offsets_only(fetch, partition, requested)
         elif self.skips_cold and self._skip_if_cold(requested, partition, limit):
             return
         else:
             result = self._read_records(requested, partition, limit)
-        if partition.is_leader_throttled:
+        if is_throttled:
             self.throttled_bytes += len(result.records)
         has_nothing = self._add_row(requested, partition, result, limit)
         if has_nothing and are_offsets_urgent(requested, partition, result):
@@ -273,10 +274,8 @@ class FetchPass(Findings):
             self.has_error = True
 
 
-def is_follower_throttled(fetch: Fetch, partition: Partition) -> bool:
-    """Return whether the follower is outside the ISR and leader.replication.throttled.rate is exceeded (KIP-73)."""
-    if fetch.replica_id in partition.isr:
-        return False
+def is_sending_rate_exceeded(fetch: Fetch) -> bool:
+    """Return whether leader.replication.throttled.rate is exceeded (KIP-73)."""
     broker = fetch.ctx.broker
     return broker.replicas.throttles.sending.wait_ms(broker.clock.monotonic_ms()) > 0
 

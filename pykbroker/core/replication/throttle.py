@@ -2,7 +2,8 @@
 
 A topic lists its throttled replicas. A broker has three rates: for sending as a leader, for fetching as a follower, and
 for log directory moves. Copied bytes are a debt that is paid off at the rate, and a replica outside the ISR gets no
-data while there is a debt. An ISR member is never throttled, because it would drop out of the ISR, but its bytes count.
+data while there is a debt. An ISR member is never throttled, because it would drop out of the ISR. Unlike in Kafka, its
+bytes do not count either: producers could otherwise use up the rate, and run up a debt that stops every copy for minutes.
 Up to one idle second is credited, so that followers reach the rate even though they fetch only at intervals.
 
 Kafka counterparts: ReplicationQuotaManager, ReplicaManager.shouldLeaderThrottle,

@@ -425,6 +425,8 @@ class ReplicaFetcher:
     ) -> None:
         partition = followed.partition
         records = data.records if data.records and followed.takes_records else b""
+        # The high watermark waits for the ISR, so only a replica outside it fetches committed records.
+        is_catching_up = partition.log.log_end_offset < data.high_watermark
         try:
             if rewind_to_batch_start(partition.log, records, data.log_start_offset):
                 partition.set_high_watermark(partition.high_watermark)
@@ -441,7 +443,8 @@ class ReplicaFetcher:
         followed.lagging_epoch = partition.leader_epoch if lags else None
         if partition.is_follower_throttled and records:
             followed.served_ms = self._clock.monotonic_ms()
-            self._throttle.record(len(records), followed.served_ms)
+            if is_catching_up:
+                self._throttle.record(len(records), followed.served_ms)
 
     def _delay(self, followed: FollowedPartition, error: ApiError | OSError) -> None:
         partition = followed.partition

@@ -102,3 +102,27 @@ async def test_throttle_delays_no_write_to_a_partition_that_has_moved(cluster: C
         await trio.sleep(0.5)
     assert max(waits) < 1
     assert len(waits) > 1, "the large topic was not throttled"
+
+
+@pytest.mark.parametrize("side", ["leader", "follower"])
+@on_cluster(UNLIMITED_RETENTION)
+async def test_bytes_for_in_sync_replicas_do_not_delay_a_throttled_copy(cluster: Cluster, side: str) -> None:
+    await create_filled_topic(cluster, "moved")
+    leader = await cluster.leader("moved")
+    await cluster.create_topic("busy")
+    for broker in cluster.brokers:
+        rate = f"{side}.replication.throttled.rate"
+        assert await alter_config(cluster, broker, BROKER, str(broker), rate, str(RATE)) == 0
+    for topic in ("moved", "busy"):
+        replicas = f"{side}.replication.throttled.replicas"
+        assert await alter_config(cluster, leader, TOPIC, topic, replicas, "*") == 0
+    others = [broker for broker in cluster.brokers if broker != leader]
+    await cluster.reassign("busy", leader, *others)
+    await cluster.brokers[cluster.controller].controller.elect_leaders([("busy", 0)])
+    await trio.sleep(1)
+
+    for _ in range(2 * SIZE // 100_000):
+        await cluster.produce("busy", b"x" * 100_000)
+    await cluster.reassign("moved", leader, others[0])
+    took = await seconds_until_in_sync(cluster, "moved", others[0])
+    assert (SIZE - FETCH_BYTES) / RATE < took < SIZE / RATE
