@@ -7,29 +7,30 @@ from collections.abc import Sequence
 from pykbroker.cli.client_options import CLUSTER, OUTPUT, Cluster
 from pykbroker.cli.command_tree import command_group
 from pykbroker.cli.options import argument, flag, option
-from pykbroker.cli.progress import Progress
-from pykbroker.cli.reassigning import plans
+from pykbroker.cli.reassigning import apache_kafka, plans
 from pykbroker.cli.reassigning.delays import format_partitions
-from pykbroker.cli.reassigning.election import elect_without_waiting
 from pykbroker.cli.reassigning.mover import Mover, unfinished_moves
-from pykbroker.cli.reassigning.preview import print_preview, require_free_space
+from pykbroker.cli.reassigning.preview import (
+    print_moves,
+    print_preview,
+    require_free_space,
+    require_uncordoned_destinations,
+)
 from pykbroker.cli.reassigning.replica_placement import Assignment
 from pykbroker.cli.reassigning.snapshot import (
     Disks,
     Snapshot,
-    read_reachable_disks,
-    read_snapshot,
     read_whole_cluster,
+    read_with_disks,
 )
 from pykbroker.cli.reassigning.throttle import Throttle
 from pykbroker.cli.tables import print_line, print_lines, print_rows
 from pykbroker.client import TopicPartition, reassignment_requests
-from pykbroker.client.cluster import RETRY_BACKOFF_S
 from pykbroker.client.config_requests import BROKER, alter_configs, describe_configs
 from pykbroker.client.errors import CommandError, print_notice
 from pykbroker.client.topic_lookup import require_topics
-from pykbroker.machine import system
 from pykbroker.text.words import parse_list
+from wire.messages.unregister_broker import UnregisterBrokerRequest
 
 CORDON_SETTING = "cordoned.log.dirs"
 EXECUTE = flag("Move the partitions, and wait for that. Without this, only show the plan.")
@@ -73,9 +74,11 @@ def balance(
     """
     snapshot, disks = read_whole_cluster(cluster)
     plan = plans.plan_balance(snapshot, disks)
-    has_moves = show_plan(snapshot, disks, plan, execute, output)
+    has_moves = show_plan(cluster, snapshot, disks, plan, throttle, output)
     if execute:
         Mover(cluster, snapshot, disks, plan, throttle).run()
+    elif has_moves:
+        print_notice(NOTHING_CHANGED)
     plans.require_leaders(snapshot, list(snapshot.partitions))
     if execute or not has_moves:
         print_result("The replicas are balanced.", output)
@@ -97,13 +100,15 @@ def drain(
     drained = parse_broker_ids("BROKER", ",".join(brokers))
     snapshot, disks = read_whole_cluster(cluster)
     plan = plans.plan_drain(snapshot, disks, drained)
-    show_plan(snapshot, disks, plan, execute, output)
+    has_moves = show_plan(cluster, snapshot, disks, plan, throttle, output)
     if execute:
         for broker in drained:
             if broker in snapshot.brokers and broker not in disks.cordoned:
                 cordon(cluster, broker)
         Mover(cluster, snapshot, disks, plan, throttle).run()
         snapshot, disks = read_whole_cluster(cluster)
+    elif has_moves:
+        print_notice(NOTHING_CHANGED)
 
     remaining = snapshot.partitions_on(drained)
     plans.require_leaders(snapshot, remaining)
@@ -113,17 +118,30 @@ def drain(
         )
     if not remaining:
         for broker in drained:
-            print_result(describe_drained(broker, snapshot, disks), output)
+            print_result(describe_drained(cluster, broker, snapshot, disks), output)
 
 
-def show_plan(snapshot: Snapshot, disks: Disks, plan: Assignment, execute: bool, output: str) -> bool:
-    """Print and check a plan, and return whether it moves anything."""
+def show_plan(
+    cluster: Cluster, snapshot: Snapshot, disks: Disks, plan: Assignment, throttle: int | None, output: str
+) -> bool:
+    """Print and check a plan for the whole cluster, and return whether it moves anything."""
     moves = unfinished_moves(snapshot, plan)
     print_preview(snapshot, disks, moves, output)
-    require_free_space(snapshot, disks, moves)
-    if moves and not execute:
-        print_notice(NOTHING_CHANGED)
+    check_moves(cluster, snapshot, disks, moves, throttle)
     return bool(moves)
+
+
+def check_moves(
+    cluster: Cluster, snapshot: Snapshot, disks: Disks, moves: Assignment, throttle: int | None
+) -> None:
+    """Refuse moves that cannot succeed, and warn of those that would stall. Call this before the first change."""
+    require_uncordoned_destinations(snapshot, disks, moves)
+    require_free_space(snapshot, disks, moves)
+    if moves and apache_kafka.is_apache_kafka(cluster):
+        apache_kafka.require_no_cordoned_replicas(snapshot, disks, moves)
+        apache_kafka.warn_of_rejected_writes(cluster, snapshot, moves)
+        if throttle is not None:
+            apache_kafka.warn_of_starved_copies(cluster, snapshot, moves, throttle)
 
 
 def print_result(text: str, output: str) -> None:
@@ -135,21 +153,28 @@ def print_result(text: str, output: str) -> None:
 
 
 def cordon(cluster: Cluster, broker: int) -> None:
-    if any(each.name == CORDON_SETTING for each in describe_configs(cluster, BROKER, str(broker))):
+    has_setting = any(each.name == CORDON_SETTING for each in describe_configs(cluster, BROKER, str(broker)))
+    if has_setting and not apache_kafka.has_metadata_version_without_cordons(cluster):
         alter_configs(cluster, BROKER, str(broker), {CORDON_SETTING: "*"})
         print_notice(f"Cordoned broker {broker}, so that it gets no new partitions.")
     else:
         print_notice(f"Broker {broker} does not support cordons. Create no topics until you have stopped it.")
 
 
-def describe_drained(broker: int, snapshot: Snapshot, disks: Disks) -> str:
+def describe_drained(cluster: Cluster, broker: int, snapshot: Snapshot, disks: Disks) -> str:
     """Say what to do next with a broker that has no replicas."""
-    if broker not in snapshot.brokers:
-        return f"Broker {broker} has no replicas, and is not running. If it was a voter, remove it from the quorum."
-    text = f"Broker {broker} has no replicas. You can stop it. If it is a voter, remove it from the quorum."
+    if broker in snapshot.brokers:
+        text = (
+            f"Broker {broker} has no replicas. You can stop it. If it is a voter, remove it from the quorum."
+        )
+    else:
+        text = f"Broker {broker} has no replicas, and is not running. If it was a voter, remove it from the quorum."
     if broker in disks.cordoned:
         text += "\nIts cordon would also apply to a later broker with this ID."
         text += f" While it runs, {plans.how_to_uncordon(broker)}"
+    if cluster.supports(UnregisterBrokerRequest):
+        text += "\nApache Kafka puts new topics even on a stopped broker."
+        text += f" Once it has stopped, run `pykbroker kafka-cluster unregister --id {broker}`."
     return text
 
 
@@ -171,59 +196,36 @@ def move(
 ) -> None:
     """Spread the replicas of topics evenly over brokers.
 
-    It moves as few replicas as possible, counts the other topics as load, and respects racks if all target brokers have one.
-    It starts all moves at once. With --throttle, it works like `balance` instead, and always waits.
+    It moves as few replicas as possible, counts the other topics as load, and respects racks.
+    It starts all moves at once. With --throttle, it moves a few at a time like `balance`, and always waits.
     """
     require_topics(cluster, topics)
-    snapshot = read_snapshot(cluster)
-    if brokers is None:
-        chosen = plans.uncordoned_brokers(
-            snapshot, read_reachable_disks(cluster, snapshot.brokers, partitions=[])
-        )
-    else:
-        chosen = parse_broker_ids("--brokers", brokers)
-        require_live(chosen, snapshot.brokers)
-    racks = snapshot.racks if all(broker in snapshot.racks for broker in chosen) else {}
-    plan = plans.plan_move(snapshot, set(topics), chosen, racks, replicas)
+    names = set(topics)
+    chosen = None if brokers is None else parse_broker_ids("--brokers", brokers)
 
-    current = snapshot.assignment
-    moves = {partition: target for partition, target in plan.items() if target != current[partition]}
-    rows = [
-        {"topic": topic, "partition": index, "now": current[topic, index], "new": target}
-        for (topic, index), target in moves.items()
-    ]
-    print_rows(rows, output)
-    if execute and throttle is not None:
-        disks = read_reachable_disks(cluster, snapshot.brokers, list(plan))
+    def is_involved(snapshot: Snapshot, broker: int) -> bool:
+        is_target = chosen is None or broker in chosen
+        return is_target or any(topic in names for topic, _ in snapshot.partitions_on([broker]))
+
+    snapshot, disks = read_with_disks(cluster, is_involved)
+    plan = plans.plan_move(snapshot, disks, names, chosen, replicas)
+    moves = unfinished_moves(snapshot, plan)
+    print_moves(snapshot, moves, output)
+    check_moves(cluster, snapshot, disks, moves, throttle)
+
+    result = "The reassignment is complete."
+    if not execute:
+        result = NOTHING_CHANGED
+    elif throttle is not None:
         Mover(cluster, snapshot, disks, plan, throttle).run()
-        print_notice("The reassignment is complete." if unfinished_moves(snapshot, plan) else NOTHING_TO_MOVE)
-    elif not moves:
-        print_notice(NOTHING_TO_MOVE)
-    elif execute:
+    elif wait:
         # Scripts rely on the brokers to complete every move, even if the wait is interrupted.
-        reassignment_requests.alter_reassignments(cluster, moves)
-        if wait:
-            wait_for_reassignments(cluster, moves)
-            elect_without_waiting(cluster, list(moves))
-            print_notice("The reassignment is complete.")
-        else:
-            print_notice("The reassignment has started; `pykbroker reassign list` shows its progress.")
+        Mover(cluster, snapshot, disks, moves, rate=None, is_paced=False).run()
     else:
-        print_notice(NOTHING_CHANGED)
-
-
-def wait_for_reassignments(cluster: Cluster, moves: Assignment) -> None:
-    with Progress() as progress:
-        while remaining := moves.keys() & reassignment_requests.list_reassignments(cluster).keys():
-            progress.update(f"{len(remaining)} of {len(moves)} partitions are still being reassigned")
-            system.time.sleep(RETRY_BACKOFF_S)
-
-
-def require_live(brokers: Sequence[int], live: Sequence[int]) -> None:
-    if missing := sorted(set(brokers) - set(live)):
-        raise CommandError(
-            f"broker {missing[0]} is not available; the live brokers are {', '.join(map(str, live))}"
-        )
+        Mover(cluster, snapshot, disks, moves, rate=None, is_paced=False).start()
+        result = "The reassignment has started; `pykbroker reassign list` shows its progress."
+    plans.require_leaders(snapshot, snapshot.partitions_of(names))
+    print_notice(result if moves else NOTHING_TO_MOVE)
 
 
 @reassign.command("pykbroker reassign cancel orders")

@@ -40,6 +40,7 @@ def test_apache_kafka_is_balanced_and_drained(version, cordon_notice, tmp_path, 
         result = operator.run("reassign drain 3 --execute")
         assert cordon_notice in result.err
         assert "Broker 3 has no replicas" in result.out
+        assert ("kafka-cluster unregister --id 3" in result.out) == version.startswith("4")
         assert "copies 24 replicas" in result.err
         assert operator.replicas().keys() == {0, 1, 2}
 

@@ -2,27 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 
 from pykbroker.cli.progress import Progress
 from pykbroker.cli.reassigning.delays import Delays, format_partitions
 from pykbroker.cli.reassigning.snapshot import read_partitions
 from pykbroker.client import TopicPartition, reassignment_requests
 from pykbroker.client.cluster import RESTART_TIMEOUT_MS, Cluster
-from pykbroker.client.errors import CommandError, print_notice
 from pykbroker.machine.clock import SystemClock
 from pykbroker.text.words import pluralize
 
 BATCH_SIZE = 50
-
-
-def elect_without_waiting(cluster: Cluster, partitions: Sequence[TopicPartition]) -> None:
-    """Elect those preferred leaders that are in sync now. A failure is only reported, because the moves are complete."""
-    try:
-        for first in range(0, len(partitions), BATCH_SIZE):
-            reassignment_requests.elect_preferred_leaders(cluster, partitions[first : first + BATCH_SIZE])
-    except CommandError as error:
-        print_notice(f"The preferred leaders were not elected: {error}")
 
 
 class PreferredElection:

@@ -2,7 +2,8 @@
 
 Every reassignment changes the partition's leader epoch twice, and creates and deletes logs. Thousands at once keep the
 brokers busy for seconds, during which producers wait. The mover therefore keeps `MAX_IN_FLIGHT` partitions moving, and
-starts another whenever one is complete. At the end it elects the preferred leaders.
+starts another whenever one is complete. Only a mover that is not *paced* starts all at once, so that the brokers complete
+the plan without it. At the end the mover elects the preferred leaders.
 
 Each step reads the state of the partitions, and derives its requests from that. So a step that fails can simply be
 repeated, even if its request took effect. For the same reason the mover stores nothing: a later run plans from the
@@ -21,7 +22,8 @@ It can also look different, because brokers learn of a change a moment after the
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from itertools import islice
 
 from pykbroker.cli.kafka_scripts.reassignment_throttles import Move
@@ -60,20 +62,30 @@ class Mover:
     Args:
         plan: The target of each partition that the command covers, even if it is there already.
         rate: The throttle, in bytes per second and broker.
+        is_paced: Move only `MAX_IN_FLIGHT` partitions at a time.
     """
 
     def __init__(
-        self, cluster: Cluster, snapshot: Snapshot, disks: Disks, plan: Assignment, rate: int | None
+        self,
+        cluster: Cluster,
+        snapshot: Snapshot,
+        disks: Disks,
+        plan: Assignment,
+        rate: int | None,
+        is_paced: bool = True,
     ) -> None:
         self._cluster = cluster
         self._plan = plan
         self._rate = rate
+        self._is_paced = is_paced
+        self._slots = MAX_IN_FLIGHT if is_paced else len(plan)
         self._clock = SystemClock()
         self._line = Progress(in_logs=True)
         self._delays = Delays(self._line.notice)
-        self._throttle = Throttle(cluster, rate, plan, self._line.notice)
 
         states = {partition: snapshot.partitions[partition] for partition in unfinished_moves(snapshot, plan)}
+        brokers = {broker for each, state in states.items() for broker in (*state.holders, *plan[each])}
+        self._throttle = Throttle(cluster, rate, plan, self._line.notice, brokers)
         moving_first = sorted(states, key=lambda each: not states[each].is_moving)
         self._waiting = {each: states[each] for each in moving_first if states[each].replicas != plan[each]}
         self._in_flight = {each: state for each, state in states.items() if state.replicas == plan[each]}
@@ -81,14 +93,29 @@ class Mover:
         self._monitor = CopyMonitor(plan, states, disks, self._clock.monotonic_ms())
 
     def run(self) -> None:
-        """Return when all partitions have their target replicas and their preferred leaders."""
+        """Return when all partitions have their target replicas and, if possible, their preferred leaders."""
+        with self._reporting():
+            if self._rate is None:
+                self._repeat(self._remove_throttle)
+            self._repeat(self._move_step)
+            self._repeat(self._remove_throttle)
+            try:
+                self._repeat(PreferredElection(self._cluster, self._plan, self._line).step)
+            except CommandError as error:
+                self._line.notice(
+                    f"The moves are complete, but the preferred leaders were not elected: {error}"
+                )
+
+    def start(self) -> None:
+        """Return when all moves have started."""
+        with self._reporting():
+            self._repeat(lambda: self._move_step() or not self._waiting)
+
+    @contextmanager
+    def _reporting(self) -> Iterator[None]:
         with self._line:
             try:
-                if self._rate is None:
-                    self._repeat(self._remove_throttle)
-                self._repeat(self._move_step)
-                self._repeat(self._remove_throttle)
-                self._repeat(PreferredElection(self._cluster, self._plan, self._line).step)
+                yield
             except BaseException:
                 self._explain_interruption()
                 raise
@@ -133,9 +160,7 @@ class Mover:
 
     def _move_step(self) -> bool:
         """Start as many moves as there are free slots, and return whether all moves are complete."""
-        watched = dict.fromkeys(
-            [*self._in_flight, *self._surprised_ms, *islice(self._waiting, MAX_IN_FLIGHT)]
-        )
+        watched = dict.fromkeys([*self._in_flight, *self._surprised_ms, *islice(self._waiting, self._slots)])
         states = read_partitions(self._cluster, {topic for topic, _ in watched})
         for partition in watched:
             self._follow(partition, states.get(partition))
@@ -157,7 +182,7 @@ class Mover:
             self._show_progress(moving)
 
         may_be_cancelled = any(partition in states for partition in self._surprised_ms)
-        free_slots = 0 if may_be_cancelled else max(MAX_IN_FLIGHT - len(moving), 0)
+        free_slots = 0 if may_be_cancelled else max(self._slots - len(moving), 0)
         self._start({partition: states[partition] for partition in ready[:free_slots]}, moving)
         return False
 
@@ -165,7 +190,7 @@ class Mover:
         """Return whether the partition has an earlier reassignment that can finish, and whose copies the plan keeps."""
         copies = set(state.destinations(state.replicas))
         can_finish = set(state.replicas).issubset(self._cluster.nodes())
-        return bool(copies) and can_finish and copies.issubset(self._plan[partition])
+        return self._is_paced and bool(copies) and can_finish and copies.issubset(self._plan[partition])
 
     def _without_blocked(self, candidates: Sequence[TopicPartition], states: States) -> list[TopicPartition]:
         """Return the partitions that can start. The others go to the end of the queue, so that they block no one."""

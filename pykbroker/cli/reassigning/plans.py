@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Sequence
 
-from pykbroker.cli.reassigning.replica_placement import Assignment, Racks, place_replicas, replace_brokers
+from pykbroker.cli.reassigning.replica_placement import Assignment, place_replicas, replace_brokers
 from pykbroker.cli.reassigning.snapshot import Disks, Snapshot
 from pykbroker.client import TopicPartition
 from pykbroker.client.errors import CommandError, print_notice
@@ -13,13 +13,19 @@ from pykbroker.text.words import pluralize
 
 def plan_move(
     snapshot: Snapshot,
+    disks: Disks,
     topics: Collection[str],
-    brokers: Sequence[int],
-    racks: Racks,
+    brokers: Sequence[int] | None,
     replication_factor: int | None,
 ) -> Assignment:
-    selected = [partition for partition in snapshot.partitions if partition[0] in topics]
-    return place_replicas(snapshot.assignment, selected, brokers, racks, replication_factor)
+    if brokers is None:
+        brokers = uncordoned_brokers(snapshot, disks)
+    elif missing := sorted(set(brokers) - set(snapshot.brokers)):
+        live = ", ".join(map(str, snapshot.brokers))
+        raise CommandError(f"broker {missing[0]} is not available; the live brokers are {live}")
+    require_all_racks(snapshot, brokers)
+    selected = with_leader(snapshot, snapshot.partitions_of(topics))
+    return place_replicas(snapshot.assignment, selected, brokers, snapshot.racks, replication_factor)
 
 
 def plan_balance(snapshot: Snapshot, disks: Disks) -> Assignment:

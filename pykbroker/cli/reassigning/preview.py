@@ -1,4 +1,4 @@
-"""Shows what a plan does to each broker, and checks that its copies fit on the disks."""
+"""Shows what a plan does, and checks that the disks accept its copies."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ import sys
 from collections import Counter, defaultdict
 from collections.abc import Sequence
 
+from pykbroker.cli.reassigning.plans import how_to_uncordon
 from pykbroker.cli.reassigning.replica_placement import Assignment
 from pykbroker.cli.reassigning.snapshot import Disks, Snapshot
 from pykbroker.cli.tables import print_rows
@@ -51,6 +52,28 @@ def print_preview(snapshot: Snapshot, disks: Disks, moves: Assignment, output: s
         )
 
 
+def print_moves(snapshot: Snapshot, moves: Assignment, output: str) -> None:
+    """Print the replicas of each partition that gets a new target."""
+    current = snapshot.assignment
+    rows = [
+        {"topic": topic, "partition": index, "now": current[topic, index], "new": target}
+        for (topic, index), target in moves.items()
+        if target != current[topic, index]
+    ]
+    print_rows(rows, output)
+    sys.stdout.flush()
+
+
+def require_uncordoned_destinations(snapshot: Snapshot, disks: Disks, moves: Assignment) -> None:
+    """Refuse to start a copy that the controller would reject."""
+    for partition, target in moves.items():
+        for broker in disks.cordoned:
+            if broker in target and broker not in snapshot.partitions[partition].brokers:
+                raise CommandError(
+                    f"broker {broker} is cordoned; {how_to_uncordon(broker).removesuffix('.')}"
+                )
+
+
 def require_free_space(snapshot: Snapshot, disks: Disks, moves: Assignment) -> None:
     """Refuse moves that would fill a disk. Replicas that leave it do not count, because they may leave last."""
     for broker, sizes in sorted(copies_by_broker(snapshot, disks, moves).items()):
@@ -65,9 +88,12 @@ def require_free_space(snapshot: Snapshot, disks: Disks, moves: Assignment) -> N
                     f"Broker {broker} does not report the free space of {log_dir.log_dir}; check it yourself."
                 )
             elif 100 * needed > MAX_PERCENT_OF_FREE_SPACE * log_dir.usable_bytes:
+                cordoned = [each.log_dir for each in disks.log_dirs[broker] if each.is_cordoned]
                 raise CommandError(
                     f"the plan would fill {log_dir.log_dir} on broker {broker}: it copies {format_bytes(needed)} there,"
-                    f" and {format_bytes(log_dir.usable_bytes)} are free; free some space, or add a disk or a broker"
+                    f" and {format_bytes(log_dir.usable_bytes)} are free; free some space, add a disk or a broker, or"
+                    f" plan without that disk: `pykbroker config set broker {broker}"
+                    f" cordoned.log.dirs={','.join([*cordoned, log_dir.log_dir])}`"
                 )
 
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -56,6 +56,9 @@ class Snapshot(NamedTuple):
     def partitions_on(self, brokers: Iterable[int]) -> list[TopicPartition]:
         wanted = set(brokers)
         return [partition for partition, state in self.partitions.items() if state.brokers & wanted]
+
+    def partitions_of(self, topics: Collection[str]) -> list[TopicPartition]:
+        return [partition for partition in self.partitions if partition[0] in topics]
 
     def down_brokers(self) -> list[int]:
         """Return the brokers that have replicas, but are not running."""
@@ -161,19 +164,24 @@ def read_reachable_disks(
     return Disks(log_dirs)
 
 
-def read_whole_cluster(cluster: Cluster) -> tuple[Snapshot, Disks]:
-    """Read all partitions and all disks. Fail if the user may not see some topic."""
+def read_with_disks(cluster: Cluster, is_involved: Callable[[Snapshot, int], bool]) -> tuple[Snapshot, Disks]:
+    """Read all partitions, and the disks of the live brokers that a command involves. All of those must respond."""
     for _ in attempts():
         try:
             snapshot = read_snapshot(cluster)
-            disks = Disks({broker: describe_log_dirs(cluster, broker) for broker in snapshot.brokers})
+            brokers = [broker for broker in snapshot.brokers if is_involved(snapshot, broker)]
+            return snapshot, Disks({broker: describe_log_dirs(cluster, broker) for broker in brokers})
         except BrokerUnavailable as error:
             # A broker that has just died is listed until its session expires.
             failure = error
-        else:
-            require_all_topics_visible(cluster, snapshot, disks)
-            return snapshot, disks
     raise failure
+
+
+def read_whole_cluster(cluster: Cluster) -> tuple[Snapshot, Disks]:
+    """Read all partitions and all disks. Fail if the user may not see some topic."""
+    snapshot, disks = read_with_disks(cluster, lambda _snapshot, _broker: True)
+    require_all_topics_visible(cluster, snapshot, disks)
+    return snapshot, disks
 
 
 def require_all_topics_visible(cluster: Cluster, snapshot: Snapshot, disks: Disks) -> None:

@@ -1,8 +1,8 @@
 """The replication throttle of `pykbroker reassign --throttle` (KIP-73).
 
 A throttle has two parts: each topic lists its throttled replicas, and each broker has a rate for sending and one for
-fetching them. Only the partitions in flight are listed, because the ordinary traffic of a listed replica counts against
-the rate too.
+fetching them. Only the partitions in flight are listed, because on Apache Kafka the ordinary traffic of a listed replica
+counts against the rate too. Each broker's rates are set only at the start, so that an operator can change them later.
 
 The command may be killed, and run again on another machine. It must then remove its old throttle, but nothing that an
 operator or another tool has set. So each change carries a *receipt*, which is stored in the same request:
@@ -56,6 +56,7 @@ class Throttle:
     Args:
         partitions: All partitions that this run moves.
         notify: Prints a notice.
+        brokers: All brokers that those moves involve.
     """
 
     def __init__(
@@ -64,11 +65,13 @@ class Throttle:
         rate: int | None,
         partitions: Collection[TopicPartition],
         notify: Callable[[str], None],
+        brokers: Collection[int] = (),
     ) -> None:
         self._cluster = cluster
         self._rate = rate
         self._partitions = partitions
         self._notify = notify
+        self._brokers = brokers
         self._listed: Mapping[TopicPartition, Move] = {}
         self._limited_brokers: set[int] = set()
         self.has_changed_rates = False
@@ -81,14 +84,13 @@ class Throttle:
         """Throttle exactly these moves. Call this before they start."""
         if self._rate is None:
             return
-        involved = {broker for move in moves.values() for broker in move.sources | move.destinations}
-        live = involved.intersection(self._cluster.nodes())
-        if moves == self._listed and live <= self._limited_brokers:
+        unlimited = set(self._brokers).intersection(self._cluster.nodes()) - self._limited_brokers
+        if moves == self._listed and not (moves and unlimited):
             return
         if not self.is_set:
             # The removal reads the lists of all topics. A user who may not do that must fail before anything is set.
             describe_topic_configs(self._cluster, self._all_topics(), THROTTLED_REPLICAS_CONFIGS)
-        for broker in sorted(live):
+        for broker in sorted(unlimited):
             self._set_rates(broker, self._rate)
             self._limited_brokers.add(broker)
         self._set_lists({topic for topic, _ in [*self._listed, *moves]}, moves)
@@ -162,10 +164,14 @@ class Throttle:
             alter_configs(self._cluster, BROKER, str(broker), changes)
             self.has_changed_rates = True
 
-        if rate is not None and broker not in self._limited_brokers:
-            for name in REPLICATION_RATE_CONFIGS:
-                if not find_receipts(name, configs):
-                    self._notify(f"Broker {broker} keeps the {name} that it already has.")
+        if rate is None:
+            return
+        for name in REPLICATION_RATE_CONFIGS:
+            receipts = find_receipts(name, configs)
+            if not receipts:
+                self._notify(f"Broker {broker} keeps the {name} that it already has.")
+            elif former := receipts[0]["former"]:
+                self._notify(f"Lowered the {name} of broker {broker} from {former} to {rate}, until the end.")
 
 
 def replicas_to_list(name: str, topic: str, moves: Mapping[TopicPartition, Move]) -> set[Replica]:

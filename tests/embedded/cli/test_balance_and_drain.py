@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from pykbroker.cli.progress import Progress
-from pykbroker.cli.reassigning import delays, election, mover, snapshot
+from pykbroker.cli.reassigning import apache_kafka, delays, election, mover, snapshot
 from pykbroker.client.config_requests import BROKER, TOPIC, alter_configs
 from pykbroker.client.reassignment_requests import list_reassignments
 from pykbroker.testing import Cluster
@@ -135,7 +135,10 @@ def test_dead_broker_stops_a_balance_but_can_be_drained(operator, cluster):
     assert [set(operator.partitions()["orders", index].in_sync) for index in (0, 1)] == [{0, 1}, {0, 1}]
 
 
-def test_plan_that_fills_a_disk_is_refused(operator, cluster, monkeypatch):
+@pytest.mark.parametrize(
+    "line", ["drain 2", "move orders --brokers 0", f"move orders --brokers 0 {GENEROUS_THROTTLE}"]
+)
+def test_plan_that_fills_a_disk_is_refused(operator, cluster, monkeypatch, line):
     operator.create({"orders": [[2]]})
     cluster.produce("orders", b"x" * 2000)
     describe_log_dirs = snapshot.describe_log_dirs
@@ -147,7 +150,9 @@ def test_plan_that_fills_a_disk_is_refused(operator, cluster, monkeypatch):
         ]
 
     monkeypatch.setattr(snapshot, "describe_log_dirs", nearly_full)
-    assert "the plan would fill /data on broker 0" in operator.run("reassign drain 2 --execute", code=1).err
+    result = operator.run(f"reassign {line} --execute", code=1)
+    assert "the plan would fill /data on broker 0" in result.err
+    assert "config set broker 0 cordoned.log.dirs=/data" in result.err
     assert operator.replicas() == {2: 1}
 
 
@@ -193,10 +198,27 @@ def test_lost_response_and_failed_request_only_delay_the_moves(operator, cluster
 
 def test_lasting_rejection_ends_the_command(operator, monkeypatch):
     operator.create({"orders": [[0]]})
-    operator.run("config set broker 2 cordoned.log.dirs=*")
     monkeypatch.setattr(mover, "SETTLE_MS", 0)
-    result = operator.run(f"reassign move orders --brokers 2 --execute {GENEROUS_THROTTLE}", code=1)
+    with operator.connect() as client:
+        operator.on_start(before=once(lambda: alter_configs(client, BROKER, "2", {"cordoned.log.dirs": "*"})))
+        result = operator.run(f"reassign move orders --brokers 2 --execute {GENEROUS_THROTTLE}", code=1)
     assert "all cordoned" in result.err
+
+
+def test_move_to_a_cordoned_broker_is_refused_before_the_first_change(operator):
+    operator.create({"orders": [[0], [0]]})
+    operator.run("config set broker 2 cordoned.log.dirs=*")
+    assert "broker 2 is cordoned" in operator.run("reassign move orders --brokers 1,2 --execute", code=1).err
+    assert operator.replicas() == {0: 2}
+
+
+def test_move_names_an_offline_partition_and_moves_the_others(operator, cluster):
+    operator.create({"orders": [[2], [0]]})
+    cluster.kill(2)
+    result = operator.run("reassign move orders --brokers 1 --execute --wait", code=1)
+    assert "orders-0 has no running replica" in result.err
+    assert "complete" not in result.err
+    assert operator.replicas() == {1: 1, 2: 1}
 
 
 def test_missing_permission_ends_the_command_at_once(operator, cluster):
@@ -206,11 +228,24 @@ def test_missing_permission_ends_the_command_at_once(operator, cluster):
     assert fault.hits == 1
 
 
+def test_wait_of_a_move_fails_after_a_cancellation(operator, cluster, monkeypatch):
+    operator.create({"orders": [[0]]})
+    cluster.produce("orders", "a book")
+    monkeypatch.setattr(mover, "SETTLE_MS", 0)
+    with operator.connect() as client:
+        operator.on_start(
+            before=once(cluster.brokers[2].faults.disk_full),
+            after=once(lambda: ALTER_REASSIGNMENTS(client, {("orders", 0): None})),
+        )
+        result = operator.run("reassign move orders --brokers 2 --execute --wait", code=1)
+    assert "someone else has cancelled or changed the reassignment of orders-0" in result.err
+
+
 def test_full_disk_is_reported_and_a_cancellation_ends_the_command(operator, cluster, on_notice, monkeypatch):
     operator.create({"orders": [[0], [0]]})
     for index in 0, 1:
         cluster.produce("orders", "a book", partition=index)
-    cluster.brokers[2].faults.disk_full()
+    operator.on_start(before=once(cluster.brokers[2].faults.disk_full))
     monkeypatch.setattr(mover, "MAX_IN_FLIGHT", 1)
 
     def cancel():
@@ -264,7 +299,8 @@ def test_interrupted_command_continues_and_removes_only_its_own_throttle(operato
     # A rate that someone has changed since is theirs.
     with operator.connect() as client:
         alter_configs(client, BROKER, "1", {LEADER_RATE: "7000000"})
-    operator.run("reassign drain 2 --execute --throttle 2000000")
+    result = operator.run("reassign drain 2 --execute --throttle 2000000")
+    assert f"Lowered the {LEADER_RATE} of broker 1 from 7000000 to 2000000" in result.err
     assert operator.replicas() == {0: 4, 1: 4}
     assert operator.throttles() == foreign | {("1", LEADER_RATE): "7000000"}
 
@@ -287,6 +323,25 @@ def test_throttle_limits_a_move_until_it_is_removed(operator, cluster, line):
     operator.run(line)
     assert not operator.partitions()["orders", 0].is_moving
     assert operator.throttles() == {}
+
+
+def test_rate_that_the_operator_raises_during_the_run_stays(operator, monkeypatch):
+    """The first move does not involve broker 1."""
+    operator.create({"a": [[2]], "b": [[2]], "c": [[2]]})
+    monkeypatch.setattr(mover, "MAX_IN_FLIGHT", 1)
+    raised = {(broker, LEADER_RATE): "9000000" for broker in "012"}
+    seen = []
+
+    def raise_rates():
+        with operator.connect() as client:
+            for (broker, name), rate in raised.items():
+                alter_configs(client, BROKER, broker, {name: rate})
+        eventually(lambda: operator.throttles().items() >= raised.items())
+
+    operator.on_start(before=once(raise_rates), after=lambda _: seen.append(operator.throttles()))
+    operator.run("reassign drain 2 --execute --throttle 1000000")
+    assert [each.items() >= raised.items() for each in seen] == [True] * 3
+    assert operator.throttles() == raised
 
 
 def test_cancel_removes_the_throttle_of_moves_that_have_completed_by_themselves(operator):
@@ -335,7 +390,7 @@ def test_earlier_move_keeps_its_slot_and_throttle_if_the_plan_moves_it_further(
 def test_move_to_an_unwanted_broker_is_redirected_or_reverted_at_once(operator, cluster, line):
     operator.create({"orders": [[0]]})
     cluster.produce("orders", "a book")
-    cluster.brokers[2].faults.disk_full()
+    operator.on_start(before=once(cluster.brokers[2].faults.disk_full))
     operator.run("reassign move orders --brokers 2 --execute")
     operator.run(f"reassign {line} --execute")
     assert list(operator.replicas()) in ([0], [1])
@@ -367,12 +422,15 @@ def test_interrupted_wait_of_a_move_leaves_no_partition_behind(operator, monkeyp
     eventually(lambda: operator.replicas() == {1: 3})
 
 
-def test_wait_of_a_move_elects_the_moved_partitions_but_does_not_depend_on_that(operator, cluster):
+def test_wait_of_a_move_elects_the_moved_partitions_but_does_not_depend_on_that(
+    operator, cluster, monkeypatch
+):
     operator.create({"a": [[0, 1], [0, 1]], "b": [[0, 1], [0, 1]]})
     operator.run("reassign move a --brokers 0,1 --execute --wait")
     eventually(lambda: operator.leaders() == {0: 3, 1: 1})
 
     cluster.faults.on("ElectLeaders").fail("UNKNOWN_SERVER_ERROR")
+    monkeypatch.setattr(mover, "SETTLE_MS", 0)
     assert "were not elected" in operator.run("reassign move b --brokers 0,1 --execute --wait").err
 
 
@@ -420,3 +478,53 @@ def test_replication_factor_is_not_taken_from_a_reassignment_that_has_just_start
 
     monkeypatch.setattr(snapshot, "read_snapshot_once", with_first_reading_inflated)
     assert sum(row["new_replicas"] for row in operator.run("reassign balance --output json").json) == 1
+
+
+@pytest.fixture
+def kafka_operator(run_plain, monkeypatch):
+    """The commands take a cluster that emulates Apache Kafka for the real one."""
+    with Cluster(4, {"min.insync.replicas": 2}, emulate="4.4") as cluster:
+        yield Operator(run_plain, monkeypatch, cluster.bootstrap_servers), cluster
+
+
+def test_drain_on_kafka_refuses_to_keep_a_cordoned_replica(kafka_operator):
+    operator, _ = kafka_operator
+    operator.create({"orders": [[2, 3], [2, 1]]})
+    operator.run("config set broker 3 cordoned.log.dirs=*")
+    before = operator.partitions()
+    assert "reassign drain 2 3`" in operator.run("reassign drain 2 --execute", code=1).err
+    assert operator.partitions() == before
+    operator.run("reassign drain 2 3 --execute")
+    assert operator.replicas() == {0: 2, 1: 2}
+
+
+def test_plan_names_the_partitions_that_would_stall_on_kafka(kafka_operator, monkeypatch):
+    operator, cluster = kafka_operator
+    operator.create({"single": [[3]], "busy": [[0, 1, 3]], "idle": [[1, 2, 3]]})
+    monkeypatch.setattr(apache_kafka, "WRITE_SAMPLE_S", 0)
+    read_disks = apache_kafka.read_reachable_disks
+
+    def read_after_a_write(*arguments):
+        cluster.produce("busy", b"x" * 900_000)
+        return read_disks(*arguments)
+
+    monkeypatch.setattr(apache_kafka, "read_reachable_disks", read_after_a_write)
+    notices = operator.run("reassign drain 3 --throttle 1000").err
+    assert "On Apache Kafka, single-0 will reject writes" in notices
+    assert "the copies of busy-0 may never finish" in notices
+    assert "never finish" not in operator.run(f"reassign drain 3 --throttle {10**12}").err
+
+
+def test_own_cluster_gets_no_advice_for_kafka(operator):
+    operator.create({"single": [[2]], "orders": [[1, 2]]})
+    operator.run("config set topic single min.insync.replicas=2")
+    result = operator.run(f"reassign drain 2 --execute {GENEROUS_THROTTLE}")
+    assert "Kafka" not in result.out + result.err
+
+
+def test_drain_sets_no_cordon_below_metadata_version_4_3(kafka_operator, monkeypatch):
+    operator, _ = kafka_operator
+    operator.create({"orders": [[2, 3]]})
+    monkeypatch.setattr(apache_kafka, "FIRST_LEVEL_WITH_CORDONS", 1000)
+    assert "Broker 3 does not support cordons" in operator.run("reassign drain 3 --execute").err
+    assert 3 not in operator.replicas()

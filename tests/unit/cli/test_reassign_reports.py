@@ -6,7 +6,7 @@ import pytest
 
 from pykbroker.cli.reassigning.copy_monitor import STALL_MS, CopyMonitor
 from pykbroker.cli.reassigning.delays import REPEAT_REPORT_MS, REPORT_AFTER_MS, Delays
-from pykbroker.cli.reassigning.plans import plan_balance, plan_drain
+from pykbroker.cli.reassigning.plans import plan_balance, plan_drain, plan_move
 from pykbroker.cli.reassigning.preview import require_free_space
 from pykbroker.cli.reassigning.snapshot import Disks, PartitionState, Snapshot
 from pykbroker.client.errors import CommandError
@@ -59,6 +59,8 @@ def test_broker_without_a_rack_is_refused_if_others_have_one():
     snapshot = Snapshot([1, 2, 3], {1: "a", 2: "b"}, {ORDERS: ON_1})
     with pytest.raises(CommandError, match="broker 3 has no rack"):
         plan_balance(snapshot, Disks({}))
+    with pytest.raises(CommandError, match="broker 3 has no rack"):
+        plan_move(snapshot, Disks({}), ["orders"], brokers=None, replication_factor=2)
     assert plan_drain(snapshot, Disks({}), [1, 3]) == {ORDERS: [2]}
 
 
