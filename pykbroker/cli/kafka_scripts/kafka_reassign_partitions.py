@@ -12,7 +12,7 @@ from pykbroker.cli.kafka_scripts.log_dir_moves import Replica
 from pykbroker.cli.kafka_scripts.script import script
 from pykbroker.cli.options import flag, option
 from pykbroker.cli.reassign import parse_broker_ids
-from pykbroker.cli.reassigning.plans import plan_move
+from pykbroker.cli.reassigning.replica_placement import place_replicas
 from pykbroker.cli.reassigning.snapshot import read_snapshot
 from pykbroker.cli.tables import print_lines
 from pykbroker.client import TopicPartition, reassignment_requests
@@ -218,7 +218,7 @@ def generate(cluster: Cluster, topics: Sequence[str], brokers: Sequence[int], by
         raise CommandError(
             f"Not all brokers have rack information, only {[*racks]}: add --disable-rack-aware"
         )
-    new = plan_move(snapshot, set(topics), online, racks, replication_factor=None)
+    new = place_replicas(snapshot.assignment, snapshot.partitions_of(set(topics)), online, racks)
     print_lines(f"Current partition replica assignment\n{current_assignment_json(assignment, cluster)}\n")
     print_lines(f"Proposed partition reassignment configuration\n{plan_as_json(new)}")
 

@@ -166,14 +166,14 @@ class Balancer:
         planned = list(demand.pinned)
         while keepable and len(planned) < demand.size:
             racks = self._emptiest_racks(demand, planned)
-            broker = next((each for each in keepable if self._rack_of(each) in racks), None)
-            if broker is None:
+            kept = next((each for each in keepable if self._rack_of(each) in racks), None)
+            if kept is None:
                 # This only reserves a place in the rack. `_add_missing_replicas` chooses the broker.
                 planned.append(next(self._free_brokers(demand, planned, racks[0])))
             else:
-                keepable.remove(broker)
-                planned.append(broker)
-                self._add(partition, broker)
+                keepable.remove(kept)
+                planned.append(kept)
+                self._add(partition, kept)
 
     def _add_missing_replicas(self, partition: TopicPartition) -> None:
         demand = self._demands[partition]

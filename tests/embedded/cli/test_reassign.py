@@ -110,6 +110,21 @@ def test_kafka_reassign_partitions_executes_a_plan(run_plain: Run, cluster: Clus
     )
 
 
+def test_kafka_reassign_partitions_generates_a_plan(run_plain: Run, cluster: Cluster, tmp_path: Path) -> None:
+    where = ("--bootstrap-server", cluster.bootstrap_servers)
+    run_plain("topic", "create", "planned", "--partitions", "2", "--replicas", "1", *where)
+    (tmp_path / "topics.json").write_text(json.dumps({"version": 1, "topics": [{"topic": "planned"}]}))
+    options = (
+        "--generate",
+        "--topics-to-move-json-file",
+        str(tmp_path / "topics.json"),
+        "--broker-list",
+        "1",
+    )
+    proposal = json.loads(run_plain("kafka-reassign-partitions", *options, *where).out.splitlines()[-1])
+    assert [each["replicas"] for each in proposal["partitions"]] == [[1], [1]]
+
+
 def test_throttle_covers_the_sources_and_targets_of_moves() -> None:
     """Partition 0 is already moving from broker 1 to 3, and must now go to 4. Partition 1 gains a replica."""
     plan = {("orders", 0): [2, 4], ("orders", 1): [1, 2]}
