@@ -31,6 +31,7 @@ from pykbroker.processes.this_process import raise_open_files_limit
 from pykbroker.program_log import get_logger
 from pykbroker.server.cluster.broker_stores import open_database, open_errors, serve_dedicated
 from pykbroker.server.net.binding import bind_option
+from pykbroker.tls.resumption import check_resumed_sessions
 from zk.server import Limits
 
 logger = get_logger(__name__)
@@ -143,6 +144,7 @@ def server_tls(certificate: str | None, client_ca: str | None) -> ssl.SSLContext
         except (OSError, ValueError) as error:
             raise _pem_error("--tls-client-ca", client_ca, error, needs_key=False) from None
         context.verify_mode = ssl.CERT_REQUIRED
+        check_resumed_sessions(context)
     return context
 
 

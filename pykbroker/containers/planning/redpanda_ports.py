@@ -9,6 +9,7 @@ from typing import Any, NamedTuple
 from pykbroker.containers.service import Service
 from pykbroker.containers.yaml_tree import as_list
 from pykbroker.errors import ConfigError
+from pykbroker.tls.resumption import check_resumed_sessions
 from pykbroker.web.web_server import ServerTls
 
 TLS_KEYS = {"name", "enabled", "cert_file", "key_file", "truststore_file", "require_client_auth"}
@@ -50,6 +51,7 @@ class ListenerTls(NamedTuple):
             context.load_cert_chain(self.certificate, self.private_key, password="")
             if self.client_authorities is not None:
                 context.verify_mode = ssl.CERT_REQUIRED
+                check_resumed_sessions(context)
                 context.load_verify_locations(self.client_authorities)
         except OSError as error:
             raise ConfigError(self.key, "...", f"cannot load its PEM files: {error}") from None

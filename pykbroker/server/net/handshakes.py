@@ -193,7 +193,7 @@ def explain_handshake_error(error: OSError) -> str:
         return "the client disconnected during the TLS handshake"
     reason = getattr(error, "reason", None)
     if isinstance(error, ssl.SSLCertVerificationError):
-        return describe_rejection(error)
+        return describe_rejection(error, is_client=True)
     if reason in KNOWN_CAUSES:
         return f"TLS handshake failed: {KNOWN_CAUSES[reason]}"
     return f"TLS handshake failed: {reason or error}"

@@ -24,6 +24,7 @@ from pykbroker.tls import keystores
 from pykbroker.tls.certificates import Certificate, parse_certificate
 from pykbroker.tls.cipher_suites import TLS_1_3_SUITES, set_cipher_suites
 from pykbroker.tls.keystores import Identity, KeystoreError
+from pykbroker.tls.resumption import check_resumed_sessions
 from pykbroker.tls.same_subject import SameSubjectContext, is_mistaken_for_self_signed
 from pykbroker.tls.server_only_cas import trust_for_clients
 from pykbroker.tls.weak_certificates import allow_weak_certificates, find_weaknesses
@@ -324,6 +325,7 @@ def new_context(
     def configured(context: ssl.SSLContext) -> ssl.SSLContext:
         if protocol == ssl.PROTOCOL_TLS_SERVER:
             context.options |= ssl.OP_NO_RENEGOTIATION | ssl.OP_CIPHER_SERVER_PREFERENCE
+            check_resumed_sessions(context)
         context.verify_mode = verify_mode
         set_versions(context, settings)
         set_ciphers(context, settings)

@@ -192,9 +192,10 @@ def test_rejection_is_logged_with_its_fix(caplog: pytest.LogCaptureFixture) -> N
 
     run_on_virtual_time(main)
     for advice in (
-        "add its issuer to the trust store (ssl.truststore.location)",
+        "give the client a certificate from a trusted CA",
         "renew it",
         "clientAuth",
         "too long or malformed",
     ):
         assert advice in caplog.text
+    assert "add its issuer" not in caplog.text
