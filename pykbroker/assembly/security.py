@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 
 from pykbroker.config.authorizer import authorizer_settings
 from pykbroker.config.broker import LISTENER_PREFIX
+from pykbroker.config.dynamic import reject_passwords_in_zookeeper
 from pykbroker.config.inter_broker import InterBrokerListener, inter_broker_listener
 from pykbroker.config.listener_settings import ListenerSettings
 from pykbroker.config.listeners import advertised_listeners, broker_listeners, controller_names
@@ -208,11 +209,13 @@ class BrokerSecurity:
     # Changes while the broker runs.
 
     async def check_change(self, before: BrokerConfig, after: BrokerConfig) -> None:
-        """Raise ConfigError if a listener cannot use the new TLS or SASL settings.
+        """Raise ConfigError if a listener cannot use the new TLS or SASL settings, or if they would expose a password.
 
         If the old settings were unusable too, the change is accepted, so that an operator can fix them one at a time.
         """
-        if self.controller_network is not None:
+        if self.controller_network is None:
+            reject_passwords_in_zookeeper(before, after)
+        else:
             reject_dynamic_controller_settings(before, after)
         if dynamic_settings(before, "sasl.") != dynamic_settings(after, "sasl."):
             for mechanisms in self._sasl_mechanisms.values():

@@ -17,6 +17,8 @@ from pykbroker.errors import ConfigError
 STATIC_ONLY = frozenset(
     {"listeners", "advertised.listeners", "listener.security.protocol.map", "config.providers"}
 )
+IN_PROCESS_STORE_HOST = "metadata.invalid"
+"""The host in zookeeper.connect that stands for a test broker's in-process store."""
 
 
 class DynamicValue(NamedTuple):
@@ -35,6 +37,26 @@ def is_dynamic(name: str) -> bool:
     """
     setting = base_setting(name)
     return setting is None or (setting.dynamic and name not in STATIC_ONLY)
+
+
+def reject_passwords_in_zookeeper(before: BrokerConfig, after: BrokerConfig) -> None:
+    """Raise ConfigError if a change would store a password in a ZooKeeper server, where every client can read it.
+
+    A password that is already stored may stay, so that it blocks no other change.
+    """
+    servers = after.text("zookeeper.connect")
+    if not servers or servers.startswith(f"{IN_PROCESS_STORE_HOST}:"):
+        return
+    layers = (before.broker_dynamic, after.broker_dynamic), (before.default_dynamic, after.default_dynamic)
+    for old, new in layers:
+        for name, value in new.items():
+            setting = base_setting(name)
+            if setting is not None and setting.sensitive and value != old.get(name):
+                fix = (
+                    "with zookeeper.connect, this password would be stored as clear text that every client of ZooKeeper"
+                    " can read; set it in the broker's configuration and restart"
+                )
+                raise ConfigError(name, setting.redact(value), fix)
 
 
 def apply_dynamic(

@@ -100,7 +100,7 @@ def _global_reason(name: str, config: BrokerConfig, protocols: Mapping[str, str]
             None if config.boolean("zookeeper.ssl.client.enable") else "zookeeper.ssl.client.enable is false"
         )
     if name == "password.encoder.secret":
-        return "passwords that are set dynamically are stored unencrypted in the metadata, as in KRaft"
+        return "dynamic passwords are refused with zookeeper.connect, and otherwise stored unencrypted, as in KRaft"
     if name == "control.plane.listener.name":
         listener, protocol = inter_broker_listener(config)
         return f"controller requests use the inter-broker listener {listener} ({protocol})"

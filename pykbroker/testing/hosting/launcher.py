@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 import trio
 
+from pykbroker.config.dynamic import IN_PROCESS_STORE_HOST
 from pykbroker.program_log import get_logger
 from pykbroker.testing.broker import HOST, Broker
 from pykbroker.testing.hosting.metadata_store import MetadataStore
@@ -24,23 +25,20 @@ from pykbroker.text.words import parse_list
 if TYPE_CHECKING:
     from pykbroker.testing.simulated.disk import MemoryDisk
 
-STORE_HOST = "metadata.invalid"
-"""The host in zookeeper.connect that stands for the broker's in-process store."""
-
 
 class StoreNetwork(UnpatchedNetwork):
-    """The machine's network, in which STORE_HOST leads to an in-process metadata store."""
+    """The machine's network, in which IN_PROCESS_STORE_HOST leads to an in-process metadata store."""
 
     def __init__(self, store: MetadataStore | None) -> None:
         self.store = store
 
     async def connect(self, host: str, port: int) -> trio.abc.Stream:
-        if host == STORE_HOST and self.store is not None:
+        if host == IN_PROCESS_STORE_HOST and self.store is not None:
             return self.store.connect()
         return await super().connect(host, port)
 
     async def lookup(self, host: str) -> list[str]:
-        return [HOST] if host == STORE_HOST else await super().lookup(host)
+        return [HOST] if host == IN_PROCESS_STORE_HOST else await super().lookup(host)
 
     async def open_stream(self, address: str, port: int) -> trio.abc.Stream:
         if address == HOST:  # Trio's own function would use a test's mock of `socket`.
@@ -70,7 +68,7 @@ class LaunchedBroker(Broker):
         self._store = network.store
         self._chroot = chroot
         if network.store is not None:
-            settings = {"zookeeper.connect": f"{STORE_HOST}:2181{chroot}", **settings}
+            settings = {"zookeeper.connect": f"{IN_PROCESS_STORE_HOST}:2181{chroot}", **settings}
         # DescribeLogDirs reports these paths, although they exist only in memory.
         log_dirs = settings.get("log.dirs")
         if isinstance(log_dirs, str) and parse_list(log_dirs):

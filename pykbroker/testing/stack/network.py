@@ -10,11 +10,12 @@ from typing import TYPE_CHECKING, Any
 
 import trio
 
+from pykbroker.config.dynamic import IN_PROCESS_STORE_HOST
 from pykbroker.machine.localhost import LOCALHOST
 from pykbroker.machine.network import ListeningSocket
 from pykbroker.machine.transport import Transport
 from pykbroker.testing.broker import HOST
-from pykbroker.testing.hosting.launcher import STORE_HOST, StoreNetwork
+from pykbroker.testing.hosting.launcher import StoreNetwork
 
 if TYPE_CHECKING:
     from pykbroker.testing.hosting.metadata_store import MetadataStore
@@ -79,7 +80,7 @@ class LoopbackNetwork(StoreNetwork):
     Args:
         hosts: The names that resolve to loopback. Any other host is unreachable, and is not even looked up, because a
             compose file may name other people's machines. None allows all hosts.
-        store: What STORE_HOST leads to.
+        store: What IN_PROCESS_STORE_HOST leads to.
     """
 
     def __init__(
@@ -101,7 +102,7 @@ class LoopbackNetwork(StoreNetwork):
         return self._addresses.get(broker_id, {}).get(listener) if local_host == CONTAINER_NETWORK else None
 
     async def connect(self, host: str, port: int) -> trio.abc.Stream:
-        is_store = host == STORE_HOST and self.store is not None
+        is_store = host == IN_PROCESS_STORE_HOST and self.store is not None
         address = host if is_store else self._resolve(host)
         return await super().connect(address, port)
 

@@ -17,6 +17,7 @@ from pykbroker.server.peers.sasl_credentials import password_credentials
 from pykbroker.testing.simulated.client import Client
 from tests.support.world.cluster import Cluster
 from tests.support.world.decorators import on_cluster
+from tests.support.world.voters import on_voting_cluster, voter_settings
 from wire.errors import ErrorCode
 from wire.messages.alter_user_scram_credentials import ScramCredentialDeletion, ScramCredentialUpsertion
 from wire.messages.incremental_alter_configs import AlterableConfig, AlterConfigsResource
@@ -81,8 +82,13 @@ async def test_scram_user_changes_reach_all_brokers(cluster: Cluster) -> None:
         await metadata_as(cluster, 1, "SCRAM-SHA-256", row.name, "carol-secret")
 
 
-@on_cluster(SETTINGS, brokers=1)
+@on_voting_cluster(
+    SETTINGS
+    | voter_settings(0, 1, 2, port=9094)
+    | {"listeners": f"{SETTINGS['listeners']},CONTROLLER://b{{id}}:9094"}
+)
 async def test_dynamic_config_that_locks_out_all_users_is_rejected(cluster: Cluster) -> None:
+    """This needs a quorum, because a broker with ZooKeeper refuses every dynamic password."""
     users = "listener.name.sasl_plaintext.plain.sasl.jaas.config"
     for name, value, message in (
         ("sasl.enabled.mechanisms", "GSSAPI", "give one or more of OAUTHBEARER, PLAIN"),
