@@ -32,6 +32,7 @@ class SchemaOptions(Options):
     value_message: str | None = option("NAME", "The Protobuf message of the values. [the first that fits]")
     key_message: str | None = option("NAME", "The same for keys.")
     plain_key: bool = flag("Write keys as text, even if the subject TOPIC-key exists.")
+    skip_conditions: bool = flag("Write although a schema has CONDITION rules, which pykbroker cannot check.")
 
     def serializers(self, topic: str, has_keys: bool) -> tuple[Serialize | None, Serialize | None]:
         """Register the given schemas. Return the serializers of keys and values, or None for plain text."""
@@ -65,12 +66,15 @@ class SchemaOptions(Options):
         self, source: RegistryClient, topic: str, part: str, path: str | None, message_type: str | None
     ) -> Serialize:
         subject, name = f"{topic}-{part}", f"--{part}-schema"
+        serializer = partial(
+            Serializer, part=part, message_type=message_type, skips_conditions=self.skip_conditions
+        )
         if path is None:
-            return Serializer(partial(source.latest, subject), part, message_type).serialize
+            return serializer(partial(source.latest, subject)).serialize
         try:
             schema = source.register(
                 subject, SchemaFiles(path, name, self.schema_path).register_dependencies(source)
             )
         except ValueError as error:
             raise CommandError(f"{name} {path}: {error}") from None
-        return Serializer(lambda: schema, part, message_type).serialize
+        return serializer(lambda: schema).serialize

@@ -12,6 +12,7 @@ import json
 from base64 import b64encode
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
+from http import HTTPStatus
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
 from urllib.parse import SplitResult, quote, unquote, urlsplit
 
@@ -19,6 +20,7 @@ from pykbroker.errors import shorten
 from pykbroker.machine import system
 from pykbroker.machine.clock import SystemClock
 from pykbroker.registry.schemas import InvalidSchema, Reference, Schema, parse
+from pykbroker.registry.values.write_rules import WriteRule, write_rules
 
 if TYPE_CHECKING:
     from ssl import SSLContext
@@ -37,16 +39,20 @@ Document = dict[str, Any]
 
 
 class SchemaUnavailable(ValueError):
-    """The registry did not return a schema. `error_code` is that of its response, if there was one."""
+    """The registry did not return a schema. `error_code` and `status` are those of its response, if there was one."""
 
-    def __init__(self, message: str, error_code: object = None) -> None:
+    def __init__(self, message: str, error_code: object = None, status: int | None = None) -> None:
         super().__init__(message)
+        self.status = status
         self.error_code = error_code
 
 
 class RegisteredSchema(NamedTuple):
+    """A schema to write with, and the rules that apply in its subject."""
+
     id: int
     schema: Schema
+    rules: tuple[WriteRule, ...] = ()
 
 
 def schema_document(schema_type: str, text: str, references: Sequence[Mapping[str, Any]] = ()) -> Document:
@@ -120,7 +126,9 @@ class RegistryClient:
     def latest(self, subject: str) -> RegisteredSchema:
         def load() -> RegisteredSchema:
             response = self._request(f"{subject_path(subject)}/versions/latest")
-            return RegisteredSchema(self._number(response, "id"), self.parse(response))
+            return RegisteredSchema(
+                self._number(response, "id"), self.parse(response), self._rules(subject, response)
+            )
 
         return self._cached(("subject", subject), load)
 
@@ -146,7 +154,7 @@ class RegistryClient:
     def compatibility(self, subject: str) -> str | None:
         """Return the compatibility level that applies to a subject, or None if the registry does not report it."""
         try:
-            config = self._request(f"/config/{quote(subject, safe='')}?defaultToGlobal=true")
+            config = self._request(config_path(subject))
         except SchemaUnavailable:
             return None
         return str(config.get("compatibilityLevel") or "") or None
@@ -163,20 +171,41 @@ class RegistryClient:
     def register(self, subject: str, document: Document, normalize: bool = False) -> RegisteredSchema:
         """Register a `schema_document`, unless the subject already has that schema."""
         response = self._request(f"{subject_path(subject)}/versions{'?normalize=true' * normalize}", document)
-        return self._registered(response, document, normalize)
+        return self._registered(subject, response, document, normalize)
 
     def look_up(self, subject: str, document: Document, normalize: bool = False) -> RegisteredSchema:
         """Find a `schema_document` among the versions of a subject."""
         response = self._request(f"{subject_path(subject)}{'?normalize=true' * normalize}", document)
-        return self._registered(response, document, normalize)
+        return self._registered(subject, response, document, normalize)
 
     def version_of(self, subject: str, document: Document) -> int:
         return self._number(self._request(subject_path(subject), document), "version")
 
-    def _registered(self, response: Document, document: Document, is_normalized: bool) -> RegisteredSchema:
+    def _registered(
+        self, subject: str, response: Document, document: Document, is_normalized: bool
+    ) -> RegisteredSchema:
         schema_id = self._number(response, "id")
         # Message indexes refer to the stored schema, in which normalization may have changed the order.
-        return RegisteredSchema(schema_id, self.by_id(schema_id) if is_normalized else self.parse(document))
+        schema = self.by_id(schema_id) if is_normalized else self.parse(document)
+        # The registry may have added rules, and older ones respond with only the ID.
+        stored = response if "schema" in response else self.document_by_id(schema_id)
+        return RegisteredSchema(schema_id, schema, self._rules(subject, stored))
+
+    def _rules(self, subject: str, version: Document) -> tuple[WriteRule, ...]:
+        """Return the write rules of a version, with those that its subject's config has gained since its registration."""
+        try:
+            config = self._request(config_path(subject))
+        except SchemaUnavailable as error:
+            # Confluent's serializers do not read the config, so a user who may write often has no access to it.
+            if error.status not in (HTTPStatus.FORBIDDEN, HTTPStatus.NOT_FOUND):
+                raise
+            config = {}
+        try:
+            return write_rules(version, config)
+        except ValueError as error:
+            raise SchemaUnavailable(
+                f"the rules of the subject {subject} are not understood: {error}"
+            ) from None
 
     def _number(self, response: Document, field: str) -> int:
         number = response.get(field)
@@ -272,13 +301,20 @@ class RegistryClient:
                 message += (
                     " Register a schema first, for example with `pykbroker produce --value-schema FILE`."
                 )
-            raise SchemaUnavailable(f"{self.name} returned status {response.status}: {message}", code)
+            raise SchemaUnavailable(
+                f"{self.name} returned status {response.status}: {message}", code, response.status
+            )
         if response.status != 200 or not isinstance(document, kind):
             raise SchemaUnavailable(
-                f"{self.name} returned status {response.status}, and is not a schema registry"
+                f"{self.name} returned status {response.status}, and is not a schema registry",
+                status=response.status,
             )
         return document
 
 
 def subject_path(subject: str) -> str:
     return f"/subjects/{quote(subject, safe='')}"
+
+
+def config_path(subject: str) -> str:
+    return f"/config/{quote(subject, safe='')}?defaultToGlobal=true"

@@ -20,6 +20,7 @@ from pykbroker.registry.values.exact_json import (
     to_json,
 )
 from pykbroker.registry.values.framing import Frame, Headers, parse_frame, with_schema_id
+from pykbroker.registry.values.write_rules import reject_rules
 from wire.records.json_lines import to_json_value
 
 if TYPE_CHECKING:
@@ -85,25 +86,28 @@ class Serializer(NamedTuple):
         part: "key" or "value".
         message_type: The Protobuf message to write. By default it is the first one that accepts the value.
         is_confluent_form: Read Avro's own JSON encoding and write JSON without spaces, as Confluent's tools do.
+        skips_conditions: Write although the schema has rules that validate records.
     """
 
     schema: Callable[[], RegisteredSchema]
     part: str = "value"
     message_type: str | None = None
     is_confluent_form: bool = False
+    skips_conditions: bool = False
 
     def serialize(self, text: str | bytes) -> bytes:
         """Return the schema ID followed by the encoded value.
 
         Raises:
-            ValueError: The value cannot be encoded with the schema. The message says why.
+            ValueError: The value cannot be encoded with the schema, or the schema has rules. The message says why.
         """
         name = f"the {self.part}"
         try:
             value = parse_typed(text if isinstance(text, str) else text.decode())
         except ValueError as error:
             raise ValueError(f"{name} is not valid JSON: {error}") from None
-        schema_id, schema = self.schema()
+        schema_id, schema, rules = self.schema()
+        reject_rules(rules, f"the schema of {name}", self.skips_conditions)
         if self.message_type is not None and schema.type != "PROTOBUF":
             raise ValueError(f"a message type is given, but the schema of {name} is not Protobuf")
         return with_schema_id(schema_id, self._encode(schema, value, name))

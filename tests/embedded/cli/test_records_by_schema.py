@@ -28,7 +28,7 @@ from pykbroker.registry.values.protobuf_data import new_message
 from pykbroker.testing import Broker
 from tests.support.chromium import PATH, Page
 from tests.support.cli.fixtures import Run
-from tests.support.json_http import call_api
+from tests.support.json_http import call_api, request_json
 from tests.support.waiting import DEADLINE_S
 
 ORDER: dict[str, Any] = {"id": 7, "note": None, "lines": [{"name": "a book", "count": 2}]}
@@ -328,3 +328,48 @@ def test_web_page_edits_a_decoded_record(
         assert page.errors == []
     finally:
         page.close()
+
+
+ENCRYPTING = {"domainRules": [{"name": "hide", "type": "ENCRYPT", "tags": ["PII"]}]}
+
+
+@pytest.mark.parametrize("place", ["version", "subject's default", "global default"])
+def test_nothing_is_written_with_a_schema_that_encrypts(
+    run, broker, registry, console, tmp_path, place
+) -> None:
+    schemas = RegistryClient(registry)
+    schemas.register(
+        "orders-value", {"schema": AVRO} | ({"ruleSet": ENCRYPTING} if place == "version" else {})
+    )
+    if place != "version":
+        path = "/config" if place == "global default" else "/config/orders-value"
+        assert request_json(registry, "PUT", path, json.dumps({"defaultRuleSet": ENCRYPTING}), {})[0] == 200
+    broker.create_topic("orders")
+    (tmp_path / "order.avsc").write_text(AVRO)
+    line = '{"id": 7, "lines": []}'
+    produce = "produce", "orders", f"--schema-registry={registry}"
+    script = "kafka-avro-console-producer", "--topic=orders", f"--property=schema.registry.url={registry}"
+
+    for command in (
+        produce,
+        (*produce, "--skip-conditions"),
+        (*produce, f"--value-schema={tmp_path / 'order.avsc'}"),
+        (*script, "--property=value.schema.id=1"),
+        (*script, f"--property=value.schema={AVRO}"),
+        (*script, "--property=use.latest.version=true", "--property=auto.register.schemas=false"),
+    ):
+        refused = run(*command, stdin=line.encode())
+        assert refused.code == 1
+        assert "cannot execute: 'hide' (ENCRYPT)" in refused.err
+    status, response = call_api(console, "/api/produce", {"topic": "orders", "value": {"schema": line}})
+    assert (status, "ENCRYPT" in json.dumps(response)) == (400, True)
+    assert broker.records("orders") == []
+
+
+def test_produce_skips_a_condition_on_request(run, broker, registry) -> None:
+    rules = {"domainRules": [{"name": "positive", "type": "CEL", "kind": "CONDITION", "expr": "message > 0"}]}
+    RegistryClient(registry).register("orders-value", {"schema": '"int"', "ruleSet": rules})
+    produce = "produce", "orders", "1", f"--schema-registry={registry}"
+    assert "--skip-conditions" in run(*produce).err
+    assert run(*produce, "--skip-conditions").code == 0
+    assert [each.value for each in broker.records("orders")] == [b"\0\0\0\0\1\2"]

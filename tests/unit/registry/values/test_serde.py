@@ -30,6 +30,7 @@ RESPONSES: dict[str, dict[str, Any]] = {
     "/subjects/a%2Fpart/versions/2?deleted=true": PART,
     f"/schemas/guids/{GUID}": {"schema": '"int"'},
     "/subjects/t-value/versions/latest": {"id": 2, "schema": MESSAGES, "schemaType": "PROTOBUF"},
+    "/config/t-value?defaultToGlobal=true": {"compatibilityLevel": "BACKWARD"},
 }
 
 
@@ -86,12 +87,13 @@ def test_latest_version_expires_from_the_cache(monkeypatch: pytest.MonkeyPatch) 
     source = CannedRegistry()
     source.latest("t-value")
     source.latest("t-value")
-    assert len(source.requests) == 1
+    of_latest = ["/subjects/t-value/versions/latest", "/config/t-value?defaultToGlobal=true"]
+    assert source.requests == of_latest
     monkeypatch.setattr("pykbroker.registry.values.client.CACHE_TTL_MS", 0)
     source.latest("t-value")
     source.by_id(1)
     source.by_id(1)
-    assert source.requests == ["/subjects/t-value/versions/latest"] * 2 + ["/schemas/ids/1"]
+    assert source.requests == of_latest * 2 + ["/schemas/ids/1"]
 
 
 def test_first_message_that_accepts_the_value_is_written() -> None:
