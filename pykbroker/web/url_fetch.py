@@ -7,7 +7,7 @@
 
 URLs come only from the broker's startup settings, never from a request. The size and duration of a fetch are limited,
 and it never blocks the event loop. Redirects are not followed, because they would let the server choose which host the
-broker contacts.
+broker contacts. No proxy is used, so an error names the proxy settings that the operator may rely on.
 
 Responses are parsed with http.client, because h11 rejects irregular headers that Java's client accepts.
 """
@@ -15,6 +15,7 @@ Responses are parsed with http.client, because h11 rejects irregular headers tha
 from __future__ import annotations
 
 import os
+import re
 import ssl
 from collections.abc import Callable, Mapping
 from http.client import HTTPException, HTTPResponse, IncompleteRead
@@ -42,6 +43,9 @@ FETCH_TIMEOUT_S = 10.0  # For the entire fetch.
 RECEIVE_BYTES = 64 * 1024
 DEFAULT_PORTS = {"https": 443, "http": 80}
 OK = 200
+USER_AGENT = "pykbroker"  # Web application firewalls block requests without one.
+PROXY_VARIABLES = ("http_proxy", "https_proxy", "all_proxy")
+JAVA_PROXY_OPTION = re.compile(r"-D(https?\.proxyHost|socksProxyHost)=\S")
 TRUST_ADVICE = "; to trust a private CA, give the option ssl.truststore.location in sasl.jaas.config"
 
 
@@ -132,10 +136,24 @@ async def fetch_document(
         with trio.fail_after(timeout_s):
             return await send_request(world, url, build_request(url, form, headers or {}), trust)
     except trio.TooSlowError:
-        raise TimeoutError(f"{url} did not respond within {timeout_s:g} s") from None
+        raise TimeoutError(f"{url} did not respond within {timeout_s:g} s{proxy_advice()}") from None
     except trio.BrokenResourceError as error:
-        advice = TRUST_ADVICE if isinstance(error.__cause__, ssl.SSLCertVerificationError) else ""
+        advice = TRUST_ADVICE if isinstance(error.__cause__, ssl.SSLCertVerificationError) else proxy_advice()
         raise OSError(f"{url}: the connection failed: {error.__cause__ or error}{advice}") from error
+
+
+def proxy_advice() -> str:
+    """Return a clause about the environment variables that name a proxy, if any. Their values may have passwords."""
+    names = [
+        name
+        for name, value in sorted(os.environ.items())
+        if (value and name.lower() in PROXY_VARIABLES) or JAVA_PROXY_OPTION.search(value)
+    ]
+    if not names:
+        return ""
+    return (
+        f"; the proxy in {', '.join(names)} is not used, so allow a direct connection, or give a file:/// URL"
+    )
 
 
 def read_file(path: str) -> bytes:
@@ -148,7 +166,13 @@ def read_file(path: str) -> bytes:
 
 def build_request(url: DocumentUrl, form: Mapping[str, str] | None, headers: Mapping[str, str]) -> bytes:
     body = b"" if form is None else urlencode(form).encode()
-    lines = {"Host": authority(url), "Accept": "application/json", "Connection": "close", **headers}
+    lines = {
+        "Host": authority(url),
+        "User-Agent": USER_AGENT,
+        "Accept": "application/json",
+        "Connection": "close",
+        **headers,
+    }
     if form is not None:
         lines |= {"Content-Type": "application/x-www-form-urlencoded", "Content-Length": str(len(body))}
     head = "".join(f"{name}: {value}\r\n" for name, value in lines.items())
@@ -156,8 +180,11 @@ def build_request(url: DocumentUrl, form: Mapping[str, str] | None, headers: Map
 
 
 async def send_request(world: World, url: DocumentUrl, request: bytes, trust: TrustFactory | None) -> bytes:
-    # Without TLS, nothing would show that another host has taken over a remembered address.
-    stream = await world.network.connect_to(await lookup_in_time(world.network, url.host), url.port)
+    try:
+        # Without TLS, nothing would show that another host has taken over a remembered address.
+        stream = await world.network.connect_to(await lookup_in_time(world.network, url.host), url.port)
+    except OSError as error:
+        raise OSError(f"{error}{proxy_advice()}") from error
     try:
         if url.scheme == "https":
             context = await world.threads.run(trust or system_trust_context)

@@ -24,6 +24,7 @@ class ClaimRules(NamedTuple):
         issuer, audiences: The accepted values, or None to accept any.
         skew_s: The allowed clock skew.
         scopes: The scopes that the token must all have.
+        requires_issue_time: The token must have the claim `iat`.
     """
 
     issuer: str | None
@@ -32,6 +33,7 @@ class ClaimRules(NamedTuple):
     user_claim: str
     scope_claim: str
     scopes: frozenset[str] = frozenset()
+    requires_issue_time: bool = True
 
 
 class Jwt(NamedTuple):
@@ -76,10 +78,14 @@ def parse_json_object(text: bytes) -> Mapping[str, object]:
 
 
 def validate_claims(claims: Mapping[str, object], rules: ClaimRules, now_ms: int) -> TokenIdentity:
-    """Return the token's user and expiry time. Raise InvalidToken if the claims violate the rules."""
+    """Return the token's user and expiry time. Raise InvalidToken if the claims violate the rules.
+
+    As in Kafka, the clock skew does not extend the expiry time, at which the session ends.
+    """
     now_s = now_ms / 1000
     expires_s = time_claim(claims, "exp")
-    if expires_s is None or time_claim(claims, "iat") is None:
+    lacks_issue_time = rules.requires_issue_time and time_claim(claims, "iat") is None
+    if expires_s is None or lacks_issue_time:
         raise InvalidToken("the token lacks the iat or exp claim")
     if now_s >= expires_s + rules.skew_s:
         raise InvalidToken("the token has expired")
@@ -89,13 +95,14 @@ def validate_claims(claims: Mapping[str, object], rules: ClaimRules, now_ms: int
         raise InvalidToken("the token has an unexpected issuer")
     if rules.audiences is not None and rules.audiences.isdisjoint(string_claims(claims, "aud")):
         raise InvalidToken("the token is for another audience")
-    scopes = {scope for text in string_claims(claims, rules.scope_claim) for scope in text.split()}
-    if not rules.scopes <= scopes:
-        raise InvalidToken("the token lacks a required scope")
+    if rules.scopes:  # Otherwise the claim is not used, and may have any type.
+        scopes = {scope for text in string_claims(claims, rules.scope_claim) for scope in text.split()}
+        if not rules.scopes <= scopes:
+            raise InvalidToken("the token lacks a required scope")
     user = claims.get(rules.user_claim)
     if not isinstance(user, str) or not user.strip():
         raise InvalidToken("the token names no user")
-    return TokenIdentity(user, min(int((expires_s + rules.skew_s) * 1000), MAX_TIMESTAMP_MS))
+    return TokenIdentity(user, min(int(expires_s * 1000), MAX_TIMESTAMP_MS))
 
 
 def time_claim(claims: Mapping[str, object], name: str) -> float | None:

@@ -1,9 +1,10 @@
 """Loads and refreshes the public keys of an identity provider (JWKS, RFC 7517).
 
 The keys are loaded when the broker starts to accept clients, and then every sasl.oauthbearer.jwks.endpoint.refresh.ms.
-After a failure the known keys stay, and loading is retried with exponential backoff. A token with an unknown key ID
-triggers a refresh, because providers rotate keys without notice. Anyone can forge such a token, so that happens at most
-every ten seconds.
+After a failure the known keys stay, and loading is retried with exponential backoff. A key set without a usable key
+is retried too, but it revokes the known keys. A token with an unknown key ID triggers a refresh, because providers rotate
+keys without notice. Anyone can forge such a token, so that happens at most every ten seconds. Further tokens wait for the
+load that is running.
 
 Only asymmetric signature keys are accepted. HMAC tokens are rejected, because otherwise anyone could use a public key
 as the shared secret.
@@ -51,15 +52,19 @@ class VerificationKey(NamedTuple):
     public: Any
 
 
+class NoUsableKey(ValueError):
+    """A well-formed key set has no key that can verify a signature."""
+
+
 def parse_keys(document: bytes) -> tuple[VerificationKey, ...]:
-    """Return the keys of a JWKS that can verify signatures. Raise ValueError if there are none."""
+    """Return the keys of a JWKS that can verify signatures. Raise NoUsableKey, or ValueError if it is no JWKS."""
     try:
         rows = json.loads(document)["keys"]
     except (ValueError, KeyError, TypeError, RecursionError):
-        raise ValueError('not a JSON Web Key Set; expected JSON of the form {"keys": [...]}') from None
-    keys = []
+        rows = None
     if not isinstance(rows, list):
-        rows = []
+        raise ValueError('not a JSON Web Key Set; expected JSON of the form {"keys": [...]}')
+    keys = []
     for row in rows[:MAX_KEYS]:
         try:
             key = _parse_key(row)
@@ -69,7 +74,7 @@ def parse_keys(document: bytes) -> tuple[VerificationKey, ...]:
         if key is not None:
             keys.append(key)
     if not keys:
-        raise ValueError("the key set has no key that can verify a signature")
+        raise NoUsableKey("the key set has no key that can verify a signature")
     return tuple(keys)
 
 
@@ -110,11 +115,12 @@ class JwksCache:
         self._keys: Sequence[VerificationKey] = ()
         self._refresh_requested = trio.Event()
         self._loaded = trio.Event()  # Set when the next load has finished.
+        self._is_loading = False
         self._last_load_s = -MIN_REFRESH_INTERVAL_S
         self._failure = "the first attempt has not finished"
 
     def why_no_keys(self) -> str | None:
-        """Return why no key has been loaded yet, or None if there are keys."""
+        """Return why there is no key, or None if there are keys."""
         if self._keys:
             return None
         return f"cannot load the identity provider's keys from {self._location}: {self._failure}"
@@ -124,9 +130,12 @@ class JwksCache:
         return [each for each in self._keys if algorithm in each.algorithms and key_id in (None, each.id)]
 
     async def refresh(self) -> None:
-        """Trigger a refresh unless one was recent, and wait a limited time for it. Without any keys, always wait."""
+        """Trigger a refresh unless one was recent, and wait a limited time for it or for one that is running.
+
+        Without any keys, always wait.
+        """
         is_due = trio.current_time() >= self._last_load_s + MIN_REFRESH_INTERVAL_S
-        if self._keys and not is_due:
+        if self._keys and not is_due and not self._is_loading:
             return
         with trio.move_on_after(REFRESH_TIMEOUT_S):
             if is_due:
@@ -138,10 +147,13 @@ class JwksCache:
         failures = 0
         while True:
             self._last_load_s = trio.current_time()
+            self._is_loading = True
             try:
                 document = await fetch_document(self._world, self._location, trust=self._trust)
                 self._keys = await self._world.threads.run(parse_keys, document)
             except (OSError, ValueError) as error:
+                if isinstance(error, NoUsableKey):
+                    self._keys = ()
                 delay_ms = min(self._policy.backoff_ms << min(failures, 30), self._policy.max_backoff_ms)
                 if not failures:
                     logger.error(
@@ -159,6 +171,7 @@ class JwksCache:
                     )
                 failures = 0
                 delay_ms = self._policy.interval_ms
+            self._is_loading = False
             self._refresh_requested = trio.Event()
             loaded, self._loaded = self._loaded, trio.Event()
             loaded.set()

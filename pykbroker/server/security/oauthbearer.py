@@ -211,11 +211,14 @@ def prepare(context: MechanismContext) -> SaslServerFactory:
         not (handler_class or url) and unsecured_tokens.has_unsecured_options(options)
     ):
         setting = settings.name(CALLBACK_HANDLER if handler_class else JAAS)
+        reject_expected_claims(settings, setting)
         logger.warning(
             "%s enables unsigned OAUTHBEARER tokens: any client that reaches this listener can authenticate as any user",
             setting,
         )
-        rules = ClaimRules(None, None, clock_skew_s(settings), *claim_names(settings))
+        rules = ClaimRules(
+            None, None, clock_skew_s(settings), *claim_names(settings), requires_issue_time=False
+        )
         try:
             rules = unsecured_tokens.claim_rules(options, rules)
         except ValueError as error:
@@ -253,6 +256,18 @@ def prepare(context: MechanismContext) -> SaslServerFactory:
     context.start(keys.run)
     context.add_check(keys.why_no_keys)
     return lambda: OAuthBearerSaslServer(check, rules, clock.now_ms, keys.refresh)
+
+
+def reject_expected_claims(settings: ListenerSettings, enabled_by: str) -> None:
+    """Raise ConfigError if a listener for unsigned tokens requires an issuer or an audience, which anyone could claim."""
+    for name, value in (ISSUER, settings.text(ISSUER)), (AUDIENCE, ",".join(settings.listing(AUDIENCE))):
+        if value:
+            fix = (
+                f"it cannot be enforced, because {enabled_by} enables unsigned tokens on this listener. To verify tokens,"
+                f" set {JWKS_URL} and no unsecured handler class. To accept unsigned ones, leave this setting empty for"
+                " the listener"
+            )
+            raise ConfigError(settings.name(name), value, fix)
 
 
 def claim_rules(settings: ListenerSettings) -> ClaimRules:

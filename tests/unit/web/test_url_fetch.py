@@ -107,6 +107,7 @@ def sending(
     async def reply(stream: trio.abc.Stream) -> None:
         request = bytes(await stream.receive_some())
         assert request.startswith(b"GET /keys?all=1 HTTP/1.1\r\nHost: localhost:8080\r\n")
+        assert b"\r\nUser-Agent: pykbroker\r\n" in request
         for piece in pieces:
             await stream.send_all(piece)
             await trio.sleep(pause_s)
@@ -179,6 +180,24 @@ def test_refused_connection_is_an_error() -> None:
     world = seeded_world()
     with pytest.raises(OSError, match="refused"):
         world.run(partial(fetch_document, world.host("broker").world, URL))
+
+
+@pytest.mark.parametrize(
+    ("variable", "value"),
+    [
+        ("HTTPS_PROXY", "http://user:secret@proxy.example:3128"),
+        ("KAFKA_OPTS", "-Dhttps.proxyHost=proxy.example -Dhttps.proxyPassword=secret"),
+    ],
+)
+def test_unreachable_provider_names_the_unused_proxy(variable, value, monkeypatch) -> None:
+    monkeypatch.setenv(variable, value)
+    advice = f"the proxy in .*{variable}.* is not used"
+    world = seeded_world()
+    with pytest.raises(OSError, match=f"refused.*{advice}") as refused:
+        world.run(partial(fetch_document, world.host("broker").world, URL))
+    assert "secret" not in str(refused.value)
+    with pytest.raises(OSError, match=f"did not respond.*{advice}"):
+        fetch_from(sending(stays_open=True))
 
 
 def test_chunked_response_needs_its_last_chunk() -> None:

@@ -63,11 +63,13 @@ def test_validator_options_set_the_claim_rules() -> None:
     assert has_unsecured_options(options)
     assert not has_unsecured_options({"clientId": "x"})
     rules = claim_rules(options, ANY)
-    assert rules == (None, None, 2.5, "me", "may", {"READ", "WRITE"})
+    assert rules == (None, None, 2.5, "me", "may", {"READ", "WRITE"}, True)
     claims = {"me": "alice", "may": "WRITE READ", "iat": 0, "exp": NOW_MS}
     assert validate_claims(claims, rules, NOW_MS).user == "alice"
     with pytest.raises(InvalidToken, match="lacks a required scope"):
         validate_claims(claims | {"may": ["READ"]}, rules, NOW_MS)
+    with pytest.raises(InvalidToken, match="claim may"):
+        validate_claims(claims | {"may": None}, rules, NOW_MS)
     assert claim_rules({}, ANY) == ANY
     with pytest.raises(ValueError, match="milliseconds"):
         claim_rules({"unsecuredValidatorAllowableClockSkewMs": "soon"}, ANY)

@@ -24,11 +24,13 @@ class Provider:
     def __init__(self, *names: str) -> None:
         self.names: Iterable[str] | None = names
         self.requests = 0
+        self.delay_s = 0
 
     async def serve(self, stream: trio.abc.Stream) -> None:
         async with stream:
             await stream.receive_some()
             self.requests += 1
+            await trio.sleep(self.delay_s)
             if self.names is not None:
                 body = json.dumps({"keys": [key(name) for name in self.names]}).encode()
                 await stream.send_all(b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n" % len(body) + body)
@@ -132,5 +134,43 @@ def test_refresh_times_out_and_concurrent_refreshes_share_a_request() -> None:
             for _ in range(100):
                 nursery.start_soon(keys.refresh)
         assert provider.requests <= before + 1
+
+    with_keys(provider, test)
+
+
+def test_every_refresh_waits_for_the_load_that_is_running() -> None:
+    provider = Provider("one")
+    found = []
+
+    async def log_in(keys: JwksCache) -> None:
+        await keys.refresh()
+        found.append(has_key(keys, "two"))
+
+    async def test(keys: JwksCache) -> None:
+        await trio.sleep(60)
+        provider.names = ("one", "two")
+        provider.delay_s = 1
+        async with trio.open_nursery() as nursery:
+            for _ in range(4):
+                nursery.start_soon(log_in, keys)
+                await trio.sleep(0.2)
+
+    with_keys(provider, test)
+    assert found == [True] * 4
+    assert provider.requests == 2
+
+
+def test_empty_key_set_revokes_the_known_keys() -> None:
+    provider = Provider("one")
+
+    async def test(keys: JwksCache) -> None:
+        await trio.sleep(1)
+        provider.names = ()
+        await trio.sleep(3_600)
+        assert not has_key(keys, "one")
+        assert "has no key" in keys.why_no_keys()
+        provider.names = ("two",)
+        await trio.sleep(11)
+        assert has_key(keys, "two")
 
     with_keys(provider, test)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from base64 import b64encode
+from base64 import b64encode, urlsafe_b64encode
 from pathlib import Path
 from typing import Any, cast
 
@@ -36,14 +36,18 @@ def listener(settings: dict[str, str]) -> ListenerSettings:
     return ListenerSettings(BrokerConfig(settings), "EXT", "OAUTHBEARER")
 
 
-def started_tasks(settings: dict[str, str]) -> int:
-    """Prepare the mechanism with these settings, and return how many background tasks it started."""
-    tasks: list[Any] = []
+def prepared(settings: dict[str, str], tasks: list[Any]) -> Any:
+    """Prepare the mechanism with these settings, and add its background tasks to `tasks`."""
     unused = cast("Any", None)
     context = MechanismContext(
         "OAUTHBEARER", listener(settings), real_world(), unused, unused, unused, tasks.append
     )
-    prepare(context)
+    return prepare(context)
+
+
+def started_tasks(settings: dict[str, str]) -> int:
+    tasks: list[Any] = []
+    prepared(settings, tasks)
     return len(tasks)
 
 
@@ -78,6 +82,28 @@ def test_weaker_validation_needs_an_opt_in_and_warns(caplog: pytest.LogCaptureFi
     assert caplog.text.count("issued for other services") == 2
     assert started_tasks({"sasl.server.callback.handler.class": UNSECURED_VALIDATOR_HANDLER}) == 0
     assert "can authenticate as any user" in caplog.text
+
+
+UNSIGNED = {"sasl.jaas.config": f'{MODULE} unsecuredLoginStringClaim_sub="unused";'}
+
+
+@pytest.mark.parametrize("claim", ["issuer", "audience"])
+@pytest.mark.parametrize(
+    "enabling", [UNSIGNED, {"sasl.server.callback.handler.class": UNSECURED_VALIDATOR_HANDLER}]
+)
+def test_unsigned_tokens_are_refused_if_a_claim_is_required(enabling: dict[str, str], claim: str) -> None:
+    name = f"sasl.oauthbearer.expected.{claim}"
+    settings = enabling | {JWKS: "", name: KEYS[name]}
+    with pytest.raises(ConfigError, match=rf"{name}=.*cannot be enforced"):
+        started_tasks(settings)
+    assert started_tasks(settings | {f"listener.name.ext.{name}": ""}) == 0
+
+
+def test_unsigned_token_needs_no_issue_time() -> None:
+    parts = {"alg": "none"}, {"sub": "alice", "exp": 2**40}
+    token = "".join(f"{urlsafe_b64encode(json.dumps(part).encode()).decode().rstrip('=')}." for part in parts)
+    server = prepared(UNSIGNED, [])()
+    assert server.step(TokenClient(token).initial_response()).principal.name == "alice"
 
 
 # -- the broker as a client -------------------------------------------------------------------------------------------

@@ -150,6 +150,8 @@ async def rejection_reason(data: bytes, server: OAuthBearerSaslServer | None = N
         lambda: token(exp=NOW_S + 0.5),
         lambda: token(scope=["read"]),
         lambda: token(scope=None),
+        lambda: signed_payload(json.dumps(CLAIMS | {"scope": None}).encode()),
+        lambda: token(scope={"read": True}),
     ],
     ids=[
         "RS256",
@@ -162,6 +164,8 @@ async def rejection_reason(data: bytes, server: OAuthBearerSaslServer | None = N
         "fractional seconds",
         "list of scopes",
         "no scope",
+        "null scope",
+        "scope of another type",
     ],
 )
 async def test_provider_token_authenticates(create_token: Callable[[], str]) -> None:
@@ -173,7 +177,7 @@ async def test_provider_token_authenticates(create_token: Callable[[], str]) -> 
 async def test_session_expires_with_its_token() -> None:
     success = await step(new_server(), message(token()))
     assert isinstance(success, SaslSuccess)
-    assert success.expires_ms == (CLAIMS["exp"] + 30) * 1000
+    assert success.expires_ms == CLAIMS["exp"] * 1000
 
 
 async def test_user_claim_is_configurable() -> None:
@@ -283,7 +287,6 @@ INVALID_TOKENS: dict[str, tuple[Callable[[], str], str]] = {
     "no user": (lambda: token(sub=None), "no user"),
     "an empty user": (lambda: token(sub=" "), "no user"),
     "a user that is a list": (lambda: with_raw_claims(f'"exp":{NOW_S + 9},"sub":["alice"]'), "no user"),
-    "a scope that is a number": (lambda: with_raw_claims(f'"exp":{NOW_S + 9},"scope":3'), "not a string"),
     # malformed tokens
     "one part": (lambda: "abc", "not a valid JWT"),
     "five parts": (lambda: "a.b.c.d.e", "not a valid JWT"),
