@@ -5,6 +5,7 @@ It uses plain sockets, because importing Trio takes longer than a whole command.
 
 from __future__ import annotations
 
+import math
 import socket
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
@@ -61,11 +62,20 @@ class BrokerConnection:
         self._detects_dead_peer = options.detects_dead_peer
         self._clock = SystemClock()
         self._used_ms = self._clock.monotonic_ms()
+        self._replace_at_ms = math.inf
+
+    def limit_lifetime(self, lifetime_ms: int) -> None:
+        """Record that a SASL session has just begun, after which the broker closes the connection (KIP-368)."""
+        self._replace_at_ms = self._clock.monotonic_ms() + lifetime_ms // 2
 
     @property
     def is_stale(self) -> bool:
-        """Whether the connection is known to have ended, or is idle for so long that the broker may be about to close it."""
-        if self._clock.monotonic_ms() - self._used_ms > MAX_IDLE_MS:
+        """Whether the connection is known to have ended, or the broker may be about to close it.
+
+        The broker does that to an idle connection, and when the SASL session expires.
+        """
+        now_ms = self._clock.monotonic_ms()
+        if now_ms - self._used_ms > MAX_IDLE_MS or now_ms >= self._replace_at_ms:
             return True
         return self._detects_dead_peer and readiness(self._stream.fileno()).has_ended
 
@@ -168,6 +178,8 @@ def authenticate(connection: BrokerConnection, credentials: SaslCredentials, hos
         if response.error_code:
             credentials.on_rejected()
             fail_authentication(response.error_message or f"error {response.error_code}")
+        if response.session_lifetime_ms > 0:
+            connection.limit_lifetime(response.session_lifetime_ms)
         try:
             message = client.evaluate_challenge(bytes(response.auth_bytes))
         except ServerVerificationError as error:

@@ -17,11 +17,17 @@ from pykbroker.client.errors import CommandError, broker_error, print_notice
 from pykbroker.client.setting_names import to_librdkafka
 from pykbroker.client.settings import CERTIFICATE_VERIFICATION, HOSTNAME_VERIFICATION, JAAS
 from pykbroker.config.jaas import PLAIN_MODULE, SCRAM_MODULE, module_options
+from pykbroker.core.security.unsecured_tokens import create_token, extensions_of
+from pykbroker.errors import ExitCode
 from pykbroker.installation.install_commands import install_command
+from pykbroker.machine.clock import SystemClock
 from pykbroker.machine.files import DiskFiles
 
 if TYPE_CHECKING:
     from pykbroker.client.settings import ClientSettings
+
+Token = tuple[str, float, str, dict[str, str]]
+"""An OAuth token, its expiry time in seconds, its principal, which may be empty, and the SASL extensions."""
 
 ERROR_MESSAGES = {
     KafkaError._MSG_TIMED_OUT: "no broker acknowledged it within delivery.timeout.ms",
@@ -110,7 +116,7 @@ def security_settings(client: ClientSettings) -> dict[str, Any]:
     if client.protocol.startswith("SASL"):
         settings["sasl.mechanism"] = client.mechanism
         if client.mechanism == "OAUTHBEARER":
-            return settings | {"oauth_cb": lambda _: fetch_token(client)}
+            return settings | {"oauth_cb": token_callback(client)}
         if client.mechanism == "GSSAPI":
             raise CommandError(
                 "this command uses confluent-kafka, whose wheels lack Kerberos (GSSAPI); run `pykbroker tap"
@@ -157,16 +163,36 @@ def tls_settings(client: ClientSettings) -> dict[str, Any]:
     return converted
 
 
-def fetch_token(client: ClientSettings) -> tuple[str, float]:
-    """Fetch an OAuth token and return it with its expiry time in seconds. Raise ConfigError or OSError."""
+def token_callback(client: ClientSettings) -> Callable[[str], Token]:
+    """Return librdkafka's `oauth_cb`, or raise CommandError.
+
+    The first token is fetched here. Without one, confluent-kafka hides the cause, and its consumer raises SystemError.
+    """
+    try:
+        unused = [fetch_token(client)]
+    except OSError as error:
+        raise CommandError(f"authentication failed: {error}", ExitCode.NOPERM) from None
+    return lambda _config: unused.pop() if unused else fetch_token(client)
+
+
+def fetch_token(client: ClientSettings) -> Token:
+    """Fetch a token from the provider, or create an unsigned one. Raise ConfigError or OSError."""
     import trio  # noqa: PLC0415
 
     from pykbroker.machine.world import real_world  # noqa: PLC0415
-    from pykbroker.server.peers.oauth_tokens import create_token_cache  # noqa: PLC0415
+    from pykbroker.server.peers import oauth_tokens  # noqa: PLC0415
 
-    cache = create_token_cache(client.as_listener_settings(), real_world(), client.provider_tls_options)
-    token, expiry_ms = trio.run(cache.current)
-    return token, expiry_ms / 1000
+    settings = client.as_listener_settings()
+    options = oauth_tokens.unsigned_token_options(settings)
+    if options is None:
+        cache = oauth_tokens.create_token_cache(settings, real_world(), client.provider_tls_options)
+        token, expiry_ms = trio.run(cache.current)
+        return token, expiry_ms / 1000, "", {}
+    now_ms = SystemClock().now_ms()
+    token, expiry_ms = oauth_tokens.read_token(
+        create_token(options, now_ms).encode(), now_ms, is_response=False
+    )
+    return token, expiry_ms / 1000, "", extensions_of(options)
 
 
 def convert_error(error: KafkaError, subject: str) -> CommandError:

@@ -167,8 +167,8 @@ def oauth_credentials(
 
     `tls_options` override the login module's options for the connection to the provider.
     """
-    options = login_options(settings, OAUTH_MODULE)
-    if settings.text(URL) or not has_unsecured_options(options):
+    options = unsigned_token_options(settings)
+    if options is None:
         cache = create_token_cache(settings, world, tls_options)
         return SaslCredentials(MECHANISM, lambda _host: cache.client())
 
@@ -180,6 +180,12 @@ def oauth_credentials(
     except ValueError as error:
         raise ConfigError(settings.name("sasl.jaas.config"), "[hidden]", str(error)) from None
     return SaslCredentials(MECHANISM, lambda _host: begin())
+
+
+def unsigned_token_options(settings: ListenerSettings) -> Mapping[str, str] | None:
+    """Return the login module's options if the settings ask for unsigned tokens, and otherwise None."""
+    options = login_options(settings, OAUTH_MODULE)
+    return options if has_unsecured_options(options) and not settings.text(URL) else None
 
 
 def create_token_cache(
