@@ -128,3 +128,26 @@ spec:
         accessModes: [ReadWriteOnce]
         resources:
           requests: {storage: 100Gi}
+---
+# The metrics port has no authentication, and shows the names of all topics, groups and clients.
+# The probes pass without a rule, because a policy never blocks a pod's own node.
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata: {name: pykbroker, namespace: kafka}
+spec:
+  podSelector:
+    matchLabels: {app: pykbroker}
+  policyTypes: [Ingress]
+  ingress:
+    - ports: [{port: 9092}]
+    - ports: [{port: 9093}]
+      from:
+        - podSelector:
+            matchLabels: {app: pykbroker}
+    # A pod's labels are its owner's choice, so the namespace needs a label too.
+    - ports: [{port: 9308}]
+      from:
+        - namespaceSelector:
+            matchLabels: {pykbroker-metrics: allowed}
+          podSelector:
+            matchLabels: {app.kubernetes.io/name: prometheus}

@@ -9,7 +9,9 @@ import yaml
 
 from tests.support.processes.doc_examples import DOCS
 
-SERVICE, BUDGET, STATEFUL_SET = yaml.safe_load_all((DOCS / "deploy/kubernetes.yaml").read_text())
+SERVICE, BUDGET, STATEFUL_SET, NETWORK_POLICY = yaml.safe_load_all(
+    (DOCS / "deploy/kubernetes.yaml").read_text()
+)
 POD_SPEC = STATEFUL_SET["spec"]["template"]["spec"]
 (CONTAINER,) = POD_SPEC["containers"]
 DOMAIN = "{name}.{namespace}.svc.cluster.local".format(**SERVICE["metadata"])

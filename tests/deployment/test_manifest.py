@@ -8,7 +8,15 @@ from pykbroker.config.kraft_quorum import plan_quorum_role
 from pykbroker.config.listeners import advertised_listeners
 from pykbroker.config.loading import load
 from pykbroker.server.cluster import quorum_status
-from tests.deployment.manifest import BUDGET, CONTAINER, DOMAIN, POD_SPEC, STATEFUL_SET, pod_arguments
+from tests.deployment.manifest import (
+    BUDGET,
+    CONTAINER,
+    DOMAIN,
+    NETWORK_POLICY,
+    POD_SPEC,
+    STATEFUL_SET,
+    pod_arguments,
+)
 from tests.support.processes.doc_examples import DOCS
 from tests.support.processes.procedures import section
 
@@ -62,3 +70,20 @@ def test_pod_has_no_volume_that_blocks_a_drain():
 def test_documented_certificate_names_the_service_and_the_pods():
     names = re.search(r"pykbroker tls dev tls (.*)", section("kubernetes.md", "Install"))[1]
     assert names.split() == [DOMAIN, f"'*.{DOMAIN}'"]
+
+
+def test_network_policy_opens_the_metrics_port_only_to_prometheus():
+    pods = STATEFUL_SET["spec"]["selector"]
+    assert NETWORK_POLICY["spec"]["podSelector"] == pods
+    rules = NETWORK_POLICY["spec"]["ingress"]
+    assert all(len(rule["ports"]) == 1 for rule in rules)
+    names = {port["containerPort"]: port["name"] for port in CONTAINER["ports"]}
+    sources = {names[rule["ports"][0]["port"]]: rule.get("from") for rule in rules}
+    assert len(rules) == len(names)
+    assert sources["clients"] is None
+    assert sources["controller"] == [{"podSelector": pods}]
+    # Two entries would admit either the namespace or the pods.
+    (prometheus,) = sources["metrics"]
+    for selector in "namespaceSelector", "podSelector":
+        ((label, value),) = prometheus[selector]["matchLabels"].items()
+        assert f"{label}={value}" in section("kubernetes.md", "Scrape the metrics")
