@@ -48,7 +48,8 @@ jobs:
           fetch-depth: 0 # The upgrade tests install an earlier commit.
       - uses: actions/setup-python@v6
         with:
-          python-version: | # The last one becomes `python3`.
+          python-version: | # The last one becomes `python3`. The old clients need 3.10.
+            3.10
             3.15
             3.11
       - uses: actions/setup-java@v5

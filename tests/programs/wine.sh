@@ -70,8 +70,9 @@ set_up() {
   wait $first
   wait $second
   echo "ProcessPrng = ADVAPI32.SystemFunction036" | forwarder bcryptprimitives.dll
+  # Since binutils 2.45, the ordinal and the hint are between an export's index and its name.
   x86_64-w64-mingw32-objdump -p "$PLACE/new/python/python311.dll" |
-    sed -n 's/^\t\[ *[0-9]*\] \(_*Py[A-Za-z0-9_]*\)$/\1 = python311.\1/p' | forwarder python3.dll
+    sed -n 's/^\t\[ *[0-9]*\].* \(_*Py[A-Za-z0-9_]*\)$/\1 = python311.\1/p' | forwarder python3.dll
   mv "$PLACE/new/python" "$PLACE/new/packages" "$PLACE"
   echo "$PACKAGES" >"$PLACE/whole"
 }
