@@ -93,8 +93,8 @@ def is_from_browser(headers: Headers) -> bool:
     """Return whether a browser may have sent the request.
 
     Some browsers let a page replace the User-Agent header. But they always send Accept-Language, and over plain HTTP to a
-    foreign name they never send Sec-Fetch-Mode. The `fetch` of Node.js sends both. PowerShell sends neither, but its
-    User-Agent starts like that of a browser.
+    foreign name they never send Sec-Fetch-Mode. The `fetch` of Node.js sends both, and that of Deno only the first.
+    PowerShell sends neither, but its User-Agent starts like that of a browser.
     """
     user_agent = headers.get("user-agent") or ""
     if user_agent.startswith("Mozilla/") and "PowerShell/" not in user_agent:
