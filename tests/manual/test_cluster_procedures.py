@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.processes.doc_examples import blocks
 from tests.support.processes.documented_cluster import (
     BOOTSTRAP,
     METRICS,
@@ -18,12 +19,13 @@ from tests.support.processes.documented_cluster import (
     produce,
     start_cluster,
 )
-from tests.support.processes.procedures import Machines, steps_of
+from tests.support.processes.procedures import Machines, section, steps_of
 
 pytestmark = [
     pytest.mark.timeout(600),
     pytest.mark.skipif(not (shutil.which("bash") and shutil.which("curl")), reason="needs bash and curl"),
 ]
+GROW = "From one broker to a cluster"
 CHANGE = "Add, remove or replace voters"
 
 
@@ -43,9 +45,32 @@ def single_broker_settings() -> str:
 
 
 @pytest.mark.slower
+def test_secured_broker_grows_into_a_cluster(machines: Machines) -> None:
+    settings, admin = blocks(section("security.md", "Add an ACL"), "properties")
+    (machines.home("a") / "server.properties").write_text(settings + METRICS)
+    (machines.home("a") / "admin.properties").write_text(admin)
+    as_admin = "--command-config admin.properties --bootstrap-server"
+    machines.run("a", "pykbroker tls dev tls")
+    machines.start("a")
+    machines.run("a", "curl -s localhost:9308/health", ["the broker is healthy, ..."])
+    machines.run("a", f"pykbroker acl allow reader read --topic orders {as_admin} a:9092")
+    produce(machines, "first", f"{as_admin} a:9092")
+
+    for step in steps_of("migration.md", GROW):
+        machines.perform(step._replace(command=step.command.replace("--bootstrap-server", as_admin)))
+    machines.stop("a")
+    produce(machines, "second", f"{as_admin} b:9092")
+    machines.run("a", f"pykbroker consume orders --stop-at-end {as_admin} c:9092", ["first", "second"])
+    machines.run("a", f"pykbroker acl list {as_admin} c:9092", ["...reader..."])
+
+
+@pytest.mark.slower
 def test_one_broker_grows_into_a_cluster(machines: Machines) -> None:
-    start_cluster(machines, single_broker_settings(), "a")
-    machines.follow("migration.md", "From one broker to a cluster")
+    start_cluster(machines, single_broker_settings().replace("node.id=1\n", ""), "a")
+    for step in steps_of("migration.md", GROW):
+        is_for_security = "node-secret" in step.command or "tls" in step.command.split()
+        if not is_for_security:
+            machines.perform(step)
     machines.stop("a")
     produce(machines, "second", "--bootstrap-server b:9092")
     machines.run("b", "pykbroker topic create later --replicas 2 --bootstrap-server b:9092")
