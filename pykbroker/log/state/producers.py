@@ -5,6 +5,12 @@ without a gap. A retry of one of the last five gets the original response and is
 be rebuilt from the log. A snapshot captures it at an offset, so that startup replays only the batches after that
 offset.
 
+A transactional batch is a retry only while the transaction of the original is open. When librdkafka aborts, it discards a
+batch that waits for its retry, and gives its sequence numbers to the next transaction, although the broker may have stored
+it. Kafka takes the new batch for a duplicate, so the transaction commits without its records. Here it gets
+TRANSACTION_ABORTABLE, because librdkafka treats DUPLICATE_SEQUENCE_NUMBER as success, and
+OUT_OF_ORDER_SEQUENCE_NUMBER as fatal.
+
 Kafka counterparts: ProducerStateManager, ProducerAppendInfo and ProducerStateEntry. Snapshots have Kafka's format:
 
     version int16 (1) | crc uint32 (CRC-32C of what follows) | count int32
@@ -91,6 +97,9 @@ class ProducerStateEntry:
         self.coordinator_epoch = -1
         self.txn_first_offset = -1
 
+    def is_in_open_transaction(self, batch: BatchMetadata) -> bool:
+        return 0 <= self.txn_first_offset <= batch.last_offset
+
 
 class ProducerStateManager:
     """The producers of one partition, and their transactions.
@@ -121,7 +130,7 @@ class ProducerStateManager:
         An unknown producer ID, whose records were deleted or whose state expired, may start at any sequence number.
 
         Raises:
-            ApiError: INVALID_PRODUCER_EPOCH, OUT_OF_ORDER_SEQUENCE_NUMBER or INVALID_TXN_STATE.
+            ApiError: INVALID_PRODUCER_EPOCH, OUT_OF_ORDER_SEQUENCE_NUMBER, INVALID_TXN_STATE or TRANSACTION_ABORTABLE.
         """
         entry = self.entries.get(header.producer_id)
         if entry is None:
@@ -138,6 +147,8 @@ class ProducerStateManager:
                 return None
             for earlier in entry.batches:
                 if earlier.first_sequence == sequence and earlier.last_sequence == header.last_sequence:
+                    if header.is_transactional and not entry.is_in_open_transaction(earlier):
+                        raise _reused_sequence(header)
                     return earlier
             if sequence == advance_sequence(last, 1):
                 return None
@@ -361,6 +372,14 @@ class ProducerStateManager:
         ]
         state.ongoing = dict(sorted(ongoing))
         return state
+
+
+def _reused_sequence(header: BatchHeader) -> ApiError:
+    return ApiError(
+        ErrorCode.TRANSACTION_ABORTABLE,
+        f"producer {header.producer_id} sent sequence {header.base_sequence} in epoch {header.producer_epoch},"
+        " which it has already used before this transaction; abort the transaction",
+    )
 
 
 def _out_of_order(header: BatchHeader, expected: str) -> ApiError:

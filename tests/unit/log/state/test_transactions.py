@@ -8,11 +8,13 @@ from unittest.mock import Mock
 
 import pytest
 
+from pykbroker.errors import ApiError
 from pykbroker.log.batches.validate import AppendOrigin
 from pykbroker.log.log import Log
 from pykbroker.log.segments.file_pool import MIN_SEGMENT_CHARGE_BYTES
 from pykbroker.log.segments.index import ABORTED_ENTRY, AbortedTransaction, decode_aborted
 from pykbroker.testing.clock import START_MS
+from wire.errors import ErrorCode
 from wire.records.batch import TRANSACTIONAL_BIT, Codec, iterate_batches, read_header
 from wire.records.markers import EndMarker, build_marker
 from wire.records.record import Record, build_batch
@@ -63,6 +65,38 @@ def state(log: Log) -> Any:
         dict(log.producers.ongoing),
         log.producers.last_stable_offset(end_offset),
     )
+
+
+def client_batch(sequence: int) -> bytes:
+    records = [Record(0, START_MS, None, b"x")]
+    return build_batch(
+        records, attributes=TRANSACTIONAL_BIT, producer_id=1, producer_epoch=0, base_sequence=sequence
+    )
+
+
+@pytest.mark.parametrize("committed", [False, True])
+@pytest.mark.parametrize("restarts", [False, True])
+@pytest.mark.parametrize("has_next_batch", [False, True])
+def test_batch_is_no_duplicate_of_one_from_an_earlier_transaction(
+    disk: Any, open_log: Callable[..., Log], committed: bool, restarts: bool, has_next_batch: bool
+) -> None:
+    log = open_log(disk)
+    log.append(client_batch(0), 0, START_MS)
+    log.append(client_batch(1), 0, START_MS)
+    assert log.append(client_batch(0), 0, START_MS).duplicate
+    end(log, 1, committed)
+    if has_next_batch:
+        log.append(client_batch(2), 0, START_MS)
+    if restarts:
+        log.close()
+        log = open_log(disk)
+
+    for sequence in 0, 1:
+        with pytest.raises(ApiError) as raised:
+            log.append(client_batch(sequence), 0, START_MS)
+        assert raised.value.code is ErrorCode.TRANSACTION_ABORTABLE
+    appended = log.append(client_batch(2), 0, START_MS)
+    assert (appended.last_offset, appended.duplicate) == (3, has_next_batch)
 
 
 def test_aborted_transactions_that_overlap_the_range_are_returned(
