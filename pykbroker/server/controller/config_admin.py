@@ -106,7 +106,7 @@ class ConfigAdmin:
         return self._config().with_dynamic(broker=planned.config)
 
     async def change(self, entity: str, update: Callable[[Mapping[str, str]], Mapping[str, str]]) -> None:
-        """Change the configuration of a user, a client ID or an IP address.
+        """Change the configuration of a user, a client ID, an IP address or an internal topic.
 
         `update` maps the stored configuration to the complete new one. An ApiError from it or from the write is passed
         on.

@@ -26,6 +26,7 @@ from pykbroker.core.cluster import znodes
 from pykbroker.core.cluster.image import BrokerImage, ClusterImage, TopicImage
 from pykbroker.core.controller.assignment import Replicas
 from pykbroker.core.controller.config_rules import allows_unclean_election
+from pykbroker.core.controller.internal_topics import awaiting_min_isr
 from pykbroker.core.controller.partition_changes import can_move_to_preferred, imbalanced_partitions
 from pykbroker.errors import ApiError
 from pykbroker.machine.clock import Clock
@@ -140,6 +141,7 @@ class Controller:
         self._channels: ControllerChannelManager | None = None  # This is None while the broker is alone.
         self._has_channels = trio.Event()
         self._has_other_brokers = trio.Event()
+        self._awaiting_min_isr: frozenset[bytes] = frozenset()  # See internal_replicas.py.
         # The broker epoch and the time of the first batch, for each broker whose last request is still to come.
         self._shutdown_starts: dict[int, tuple[int, float]] = {}
         metadata.subscribe(self._image_changed)
@@ -169,6 +171,7 @@ class Controller:
         return broker
 
     def _image_changed(self, _old: ClusterImage, new: ClusterImage) -> None:
+        self._awaiting_min_isr = awaiting_min_isr(self._awaiting_min_isr, new)
         if len(new.brokers) > 1:
             self._has_other_brokers.set()
         if self._channels is not None:
@@ -192,7 +195,14 @@ class Controller:
         channels = ControllerChannelManager(
             self._broker_id, self._connect, deletions.on_logs_deleted, offline.report
         )
-        internal_replicas = InternalReplicas(self._metadata, self._writer, self.state_machine, self._config)
+        internal_replicas = InternalReplicas(
+            self._metadata,
+            self._writer,
+            self.state_machine,
+            self._config,
+            self.configs,
+            lambda: self._awaiting_min_isr,
+        )
         self._channels = channels
         self._has_channels.set()
         self._channels.publish(self._metadata.image)

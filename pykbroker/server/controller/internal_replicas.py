@@ -6,20 +6,30 @@ broker works, and sets `awaits_brokers` in its znode. Only such a topic grows, w
 Only the creation writes that mark, so any later write of the assignment removes it: the growth itself, an operator's
 reassignment, or a metadata recovery, also under an earlier version or Apache Kafka. The controller therefore never
 overrides an operator. The mark is not in the metadata image.
+
+The topics for transactions and share groups get `min.insync.replicas=1` with fewer than three replicas, so that they work
+while a broker is down. The controller raises it to Kafka's 2 when such a topic has grown to three replicas, whoever started
+that. It waits until the new replicas are in sync, because all writes would fail while they copy the log. Every broker
+remembers which topics it has seen with fewer replicas (`awaiting_min_isr`), so the next controller can finish this. A topic
+that has always had three replicas keeps its value, and so does one whose value an operator lowers afterwards.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Collection, Mapping
 
 import trio
 
 from pykbroker.config.broker import BrokerConfig
 from pykbroker.core.cluster.image import TopicImage
 from pykbroker.core.cluster.znodes import MalformedZnode
+from pykbroker.core.controller.eligible_leaders import MIN_ISR
 from pykbroker.core.controller.internal_topics import (
+    KAFKA_DEFAULT_MIN_ISR,
     KAFKA_DEFAULT_REPLICAS,
+    MIN_ISR_SETTINGS,
     REPLICATION_SETTINGS,
+    has_default_replicas,
     plan_more_replicas,
     replication_factor,
 )
@@ -28,6 +38,7 @@ from pykbroker.program_log import get_logger
 from pykbroker.server.cluster.cluster_writer import ClusterWriter
 from pykbroker.server.cluster.image_loading import stored_assignment
 from pykbroker.server.cluster.metadata_cache import MetadataCache
+from pykbroker.server.controller.config_admin import ConfigAdmin
 from pykbroker.server.controller.partition_state_machine import PartitionStateMachine
 
 logger = get_logger(__name__)
@@ -44,11 +55,15 @@ class InternalReplicas:
         writer: ClusterWriter,
         state_machine: PartitionStateMachine,
         config: Callable[[], BrokerConfig],
+        configs: ConfigAdmin,
+        awaiting_min_isr: Callable[[], Collection[bytes]],
     ) -> None:
         self._metadata = metadata
         self._writer = writer
         self._state_machine = state_machine
         self._config = config
+        self._configs = configs
+        self._awaiting_min_isr = awaiting_min_isr
         self._unmarked: set[bytes] = set()  # The IDs of the topics that are known to lack the mark.
         # The topics, each with the recommended replication factor.
         self._warned: set[tuple[str, int]] = set()
@@ -61,8 +76,10 @@ class InternalReplicas:
             try:
                 for name in REPLICATION_SETTINGS:
                     await self._grow_if_marked(name)
+                for name in MIN_ISR_SETTINGS:
+                    await self._raise_min_isr_if_grown(name)
             except ApiError as error:
-                logger.warning("Cannot add replicas to %s; retrying: %s", name, error)
+                logger.warning("Cannot raise the replication of %s; retrying: %s", name, error)
                 await trio.sleep(RETRY_S)
                 continue
             if self._metadata.image is not image:
@@ -102,6 +119,29 @@ class InternalReplicas:
                 name,
                 KAFKA_DEFAULT_REPLICAS,
             )
+
+    async def _raise_min_isr_if_grown(self, name: str) -> None:
+        """Give the topic Kafka's default `min.insync.replicas` if that is due, or raise ApiError."""
+        if not self._is_min_isr_due(name):
+            return
+
+        def raise_min_isr(stored: Mapping[str, str]) -> Mapping[str, str]:
+            # The topic can change during the wait for the lock.
+            if stored.get(MIN_ISR) != "1" or not self._is_min_isr_due(name):
+                return stored
+            return {**stored, MIN_ISR: str(KAFKA_DEFAULT_MIN_ISR)}
+
+        await self._configs.change(f"topics/{name}", raise_min_isr)
+
+    def _is_min_isr_due(self, name: str) -> bool:
+        topic = self._metadata.image.topics.get(name)
+        return (
+            topic is not None
+            and topic.topic_id in self._awaiting_min_isr()
+            and not self._config().is_set(MIN_ISR_SETTINGS[name])
+            and has_default_replicas(topic)
+            and all(len(each.isr) >= KAFKA_DEFAULT_MIN_ISR for each in topic.partitions)
+        )
 
     async def _is_marked(self, topic: TopicImage) -> bool:
         try:

@@ -191,9 +191,7 @@ class TopicAdmin:
                     with ExitStack() as logs:
                         results = [await self._with_logs(each, charge, logs) for each in results]
                         planned = [each for each in results if isinstance(each, TopicImage)]
-                        short = {
-                            each.name for each in topics if is_created_short(each, self._config(), image)
-                        }
+                        short = {each.name for each in topics if is_created_short(each, self._config())}
                         await self._write_topics(image, planned, short)
             if charge is not None:
                 await self._wait_propagated()

@@ -7,19 +7,22 @@ import trio
 
 from pykbroker.core.cluster import znodes
 from pykbroker.core.cluster.topics import OFFSETS_TOPIC
-from pykbroker.core.controller.internal_topics import REPLICATION_SETTINGS, internal_topic
+from pykbroker.core.controller.internal_topics import MIN_ISR_SETTINGS, REPLICATION_SETTINGS, internal_topic
 from pykbroker.testing.simulated.world import MemoryWorld
 from tests.support.world.cluster import Cluster
 from tests.support.world.decorators import in_world
 from wire.messages.offset_commit import OffsetCommitRequestPartition, OffsetCommitRequestTopic
 
 
-async def start_cluster(world, nursery, count, configured=None, topics=REPLICATION_SETTINGS):
+async def start_cluster(world, nursery, count, configured=None, topics=REPLICATION_SETTINGS, min_isr=None):
     """Start `count` brokers, and create these internal topics."""
     cluster = Cluster(world, nursery)
     for setting in REPLICATION_SETTINGS.values():
         del cluster.settings[setting]
         cluster.settings |= {setting: configured} if configured else {}
+    for setting in MIN_ISR_SETTINGS.values():
+        cluster.settings.pop(setting, None)
+        cluster.settings |= {setting: min_isr} if min_isr else {}
     await cluster.start_store()
     await cluster.start(*range(count))
     broker = cluster.brokers[count - 1]
@@ -53,6 +56,88 @@ async def test_default_follows_the_number_of_brokers(
         await trio.sleep(10)
         assert replica_counts(cluster) == {after}
         assert "--replicas 3" not in caplog.text
+        nursery.cancel_scope.cancel()
+
+
+def min_isr_values(cluster):
+    topics = next(iter(cluster.brokers.values())).metadata.image.topics
+    return {topics[name].config["min.insync.replicas"] for name in MIN_ISR_SETTINGS}
+
+
+async def set_min_isr(cluster, value):
+    configs = cluster.brokers[cluster.controller].controller.configs
+    for name in MIN_ISR_SETTINGS:
+        await configs.change(f"topics/{name}", lambda stored: {**stored, "min.insync.replicas": value})
+
+
+async def reassign_state_topics(cluster, *replicas):
+    topics = cluster.brokers[cluster.controller].metadata.image.topics
+    targets = {(name, each.index): replicas for name in MIN_ISR_SETTINGS for each in topics[name].partitions}
+    outcome = await cluster.brokers[cluster.controller].controller.reassign(targets)
+    assert not any(outcome.values())
+
+
+@pytest.mark.parametrize(
+    ("first_brokers", "replicas", "configured", "before", "after"),
+    [
+        (3, None, None, "2", "2"),
+        (3, "3", None, "2", "2"),
+        (3, "2", None, "1", "1"),
+        (2, None, None, "1", "2"),
+        (1, None, None, "1", "2"),
+        (3, None, "1", "1", "1"),
+        (1, None, "1", "1", "1"),
+    ],
+)
+@in_world(delay_s=0.001, within_s=600)
+async def test_default_min_isr_is_2_with_three_replicas(
+    world: MemoryWorld, first_brokers, replicas, configured, before, after
+) -> None:
+    async with trio.open_nursery() as nursery:
+        cluster = await start_cluster(world, nursery, first_brokers, replicas, min_isr=configured)
+        await trio.sleep(1)
+        assert min_isr_values(cluster) == {before}
+        await cluster.start(*range(first_brokers, 4))
+        await trio.sleep(10)
+        assert min_isr_values(cluster) == {after}
+        nursery.cancel_scope.cancel()
+
+
+@pytest.mark.parametrize("controller_changes", [False, True])
+@in_world(delay_s=0.001, within_s=600)
+async def test_min_isr_is_raised_only_after_the_new_replicas_are_in_sync(
+    world: MemoryWorld, controller_changes
+) -> None:
+    async with trio.open_nursery() as nursery:
+        cluster = await start_cluster(world, nursery, 4, "1", topics=MIN_ISR_SETTINGS)
+        leader, *added = [each for each in range(4) if each != cluster.controller]
+        await reassign_state_topics(cluster, leader)
+        await trio.sleep(10)
+        for broker_id in added:
+            cluster.block_link(leader, broker_id)
+        await reassign_state_topics(cluster, leader, *added)
+        await trio.sleep(10)
+        assert min_isr_values(cluster) == {"1"}
+        if controller_changes:
+            await cluster.stop(cluster.controller)
+        cluster.heal()
+        await cluster.wait_until(lambda: min_isr_values(cluster) == {"2"})
+        assert replica_counts(cluster) == {3}
+        nursery.cancel_scope.cancel()
+
+
+@pytest.mark.parametrize("first_brokers", [1, 3])
+@in_world(delay_s=0.001, within_s=600)
+async def test_min_isr_that_an_operator_has_lowered_stays(world: MemoryWorld, first_brokers: int) -> None:
+    async with trio.open_nursery() as nursery:
+        cluster = await start_cluster(world, nursery, first_brokers)
+        await cluster.start(*range(first_brokers, 4))
+        await cluster.wait_until(lambda: min_isr_values(cluster) == {"2"})
+        await set_min_isr(cluster, "1")
+        await reassign_state_topics(cluster, 1, 2, 3)
+        await trio.sleep(10)
+        await restart_all(cluster)
+        assert min_isr_values(cluster) == {"1"}
         nursery.cancel_scope.cancel()
 
 
