@@ -45,10 +45,10 @@ class Target:
 
 
 class Dev(PykbrokerProcess):
-    """`pykbroker dev`, which keeps its data in memory and records requests. It validates no more than `serve` does."""
+    """`pykbroker dev`, which keeps its data in memory and records requests."""
 
     def command(self) -> list[str]:
-        settings = {"pykbroker.validate.all.records": "false", **self.settings, **self._listener_settings()}
+        settings = self.settings | self._listener_settings()
         port = [] if self.protocols else ["--port", self.bootstrap.rpartition(":")[2] or "0"]
         return [
             self.python,

@@ -46,6 +46,7 @@ SETTINGS = {
     ),
     "group.initial.rebalance.delay.ms": "0",
     "log.segment.delete.delay.ms": "1000",
+    "log.flush.interval.messages": str(2**63 - 1),  # Kafka's default, so that neither broker flushes
 }
 CLUSTER_SETTINGS = peers.AUTHORIZER | SETTINGS | {"super.users": "User:ANONYMOUS"}  # Kafka's quorum needs it.
 OUTLIER, OUTLIER_ROUNDS = 1.5, 3
