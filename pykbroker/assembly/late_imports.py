@@ -24,7 +24,7 @@ from pykbroker.machine.files import OUT_OF_DESCRIPTORS
 from pykbroker.machine.threads import Threads
 from pykbroker.program_log import get_logger
 from wire.records.batch import Codec, crc32c
-from wire.records.compression import compress
+from wire.records.compression import compress, decompress
 
 logger = get_logger(__name__)
 
@@ -71,7 +71,7 @@ async def import_codecs(threads: Threads) -> None:
     """Use each compression codec once, and log those that are missing."""
     for codec in set(Codec) - {Codec.NONE}:
         try:
-            await run_with_fd_retry(threads, compress, codec, b"")
+            await run_with_fd_retry(threads, use_codec, codec)
         except (ImportError, OSError) as error:
             logger.error(
                 "Clients cannot use compression.type=%s: %s; reinstall pykbroker with all its dependencies",
@@ -79,6 +79,11 @@ async def import_codecs(threads: Threads) -> None:
                 error,
             )
         await trio.sleep(PAUSE_S)
+
+
+def use_codec(codec: Codec) -> None:
+    """Compress and decompress nothing. For gzip, these take different libraries."""
+    decompress(codec, compress(codec, b""))
 
 
 async def run_with_fd_retry(threads: Threads, work: Callable[..., T], *arguments: object) -> T:

@@ -24,7 +24,7 @@ class Behavior:
     defaults: Mapping[str, str] = {}
     """Default values that replace those in the tables of settings.
 
-    [compressed-records, single-broker-defaults, transaction-version]
+    [single-broker-defaults, transaction-version]
     """
     topic_settings: Container[str] | None = None
     """The topic settings that exist, or None for all that pykbroker knows."""

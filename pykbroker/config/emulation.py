@@ -27,7 +27,6 @@ LEVEL_SETTINGS = {
 """Feature -> the setting that holds its level. group.version is missing because 3.7 to 3.9 enable the consumer protocol
 with group.coordinator.rebalance.protocols alone, and every later release starts at level 1 like pykbroker."""
 ALWAYS = {
-    "pykbroker.validate.all.records": "true",
     "group.initial.rebalance.delay.ms": "3000",
     "group.streams.initial.rebalance.delay.ms": "3000",
     "log.message.timestamp.after.max.ms": str(2**63 - 1),  # A release without this setting has no limit.

@@ -52,9 +52,8 @@ class TopicSettings:
     leader_replication_throttled_replicas: tuple[str, ...] = ()  # "partition:broker", or "*" for all
     follower_replication_throttled_replicas: tuple[str, ...] = ()
     errors_deadletterqueue_group_enable: bool = False
-    validate_all_records: bool = (
-        False  # pykbroker.validate.all.records, or an explicit limit for record sizes
-    )
+    # pykbroker.validate.all.records, or an explicit limit for record sizes
+    validate_all_records: bool = True
 
     @property
     def is_compacted(self) -> bool:

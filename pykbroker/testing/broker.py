@@ -69,8 +69,6 @@ TEST_DEFAULTS = {
     "connections.max.idle.ms": "-1",
     # Without fetch sessions, each Fetch names its topics, so faults can match it.
     "max.incremental.fetch.session.cache.slots": "0",
-    # Skipping compressed records is faster, but would hide a producer's bugs that Kafka rejects.
-    "pykbroker.validate.all.records": "true",
     "pykbroker.log.scan.bytes.per.second": "0",
 }
 

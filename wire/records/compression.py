@@ -17,6 +17,7 @@ from __future__ import annotations
 import sys
 import zlib
 from collections.abc import Callable, Iterable, Iterator
+from functools import cache
 from itertools import chain
 from typing import Any, Protocol
 
@@ -29,6 +30,9 @@ MAX_LIMIT = (
 ) - 1  # the most that an uncompressed batch can hold; for readers that must not skip any record
 
 NO_LIMIT = 1 << 62
+NEXT_FRAME = b""  # gzip and zstd yield no other empty piece.
+
+GZIP_WINDOW_BITS = 31  # the largest window, with the gzip header
 
 XERIAL_MAGIC = b"\x82SNAPPY\x00"
 XERIAL_HEADER = XERIAL_MAGIC + b"\x00\x00\x00\x01\x00\x00\x00\x01"  # version 1, compatible with 1
@@ -86,6 +90,8 @@ def decompress(codec: Codec, data: Buffer, limit: int = DEFAULT_LIMIT) -> Buffer
 def decompress_pieces(codec: Codec, data: Buffer, limit: int | None, piece_limit: int) -> Iterator[bytes]:
     """Like `decompress` for a codec other than NONE, but yield the result in pieces.
 
+    Each gzip member or zstd frame after the first is announced by NEXT_FRAME.
+
     Args:
         limit: For all pieces together, or None.
         piece_limit: For a snappy block, which is decompressed at once. Other pieces have at most MAX_CHUNK_BYTES,
@@ -116,6 +122,11 @@ def has_linked_lz4_blocks(data: Buffer) -> bool:
     return len(data) > at and not data[at] & lz4_frames.INDEPENDENT_BLOCKS and data[:at] == lz4_frames.MAGIC
 
 
+def has_unusual_snappy_header(data: Buffer) -> bool:
+    """Return whether `data` has the header of snappy-java with other version numbers, which kafka-python cannot read."""
+    return data[: len(XERIAL_MAGIC)] == XERIAL_MAGIC and data[: len(XERIAL_HEADER)] != XERIAL_HEADER
+
+
 # gzip
 
 
@@ -124,34 +135,41 @@ def _gzip_compress(data: Buffer, level: int | None) -> bytes:
 
 
 def _gzip_compress_pieces(pieces: Iterable[Buffer], level: int | None) -> Iterator[bytes]:
-    compressor = zlib.compressobj(-1 if level is None else level, zlib.DEFLATED, 31)
+    compressor = zlib.compressobj(-1 if level is None else level, zlib.DEFLATED, GZIP_WINDOW_BITS)
     yield from map(compressor.compress, pieces)
     yield compressor.flush()
 
 
+@cache
+def zlib_ng_module() -> Any:
+    from zlib_ng import zlib_ng  # noqa: PLC0415
+
+    return zlib_ng
+
+
 class _GzipDecompressor:
-    """Adapt zlib's decompressor to the interface of the other libraries."""
+    """Adapt zlib-ng's decompressor to the interface of the other libraries."""
 
     def __init__(self) -> None:
-        self._decompressor = zlib.decompressobj(31)
+        self._decompressor = zlib_ng_module().decompressobj(GZIP_WINDOW_BITS)
         self.needs_input = True
 
     @property
     def eof(self) -> bool:
-        return self._decompressor.eof
+        return bool(self._decompressor.eof)
 
     @property
     def unused_data(self) -> bytes:
-        return self._decompressor.unused_data
+        return bytes(self._decompressor.unused_data)
 
     def decompress(self, data: Buffer, max_length: int) -> bytes:
-        piece = self._decompressor.decompress(data or self._decompressor.unconsumed_tail, max_length)
+        piece: bytes = self._decompressor.decompress(data or self._decompressor.unconsumed_tail, max_length)
         self.needs_input = len(piece) < max_length
         return piece
 
 
 def _gzip_decompress(data: Buffer, limit: int) -> Iterator[bytes]:
-    return _decompress_frames(_GzipDecompressor, data, limit, "gzip", (zlib.error,))
+    return _decompress_frames(_GzipDecompressor, data, limit, "gzip", (zlib_ng_module().error,))
 
 
 # snappy
@@ -224,12 +242,12 @@ def _lz4_compress(data: Buffer, level: int | None) -> bytes:
 
 
 def _lz4_decompress(data: Buffer, limit: int) -> Iterator[bytes]:
-    content = lz4_frames.decompress_single_block(data)
-    if content is not None:
-        if len(content) > limit:
-            raise TooLarge(limit)
-        yield content
-        return
+    if len(data) <= lz4_frames.BLOCK_BYTES:  # Most batches have one block.
+        output = memoryview(bytearray(lz4_frames.BLOCK_BYTES))
+        size = lz4_frames.decompress_into(memoryview(data), output, max_blocks=1)
+        if size is not None and size <= limit:
+            yield bytes(output[:size])
+            return
     reader = lz4_frames.FrameReader(data, run_bytes=min(max(limit, lz4_frames.BLOCK_BYTES), MAX_CHUNK_BYTES))
     remaining = limit
     for _ in range(MAX_FRAMES):
@@ -246,7 +264,8 @@ def _lz4_decompress(data: Buffer, limit: int) -> Iterator[bytes]:
 # zstd
 
 
-def _zstd_module() -> Any:
+@cache
+def zstd_module() -> Any:
     if sys.version_info >= (3, 14):
         from compression import zstd  # noqa: PLC0415
     else:
@@ -255,18 +274,18 @@ def _zstd_module() -> Any:
 
 
 def _zstd_compress(data: Buffer, level: int | None) -> bytes:
-    compressed: bytes = _zstd_module().compress(data, 3 if level is None else level)
+    compressed: bytes = zstd_module().compress(data, 3 if level is None else level)
     return compressed
 
 
 def _zstd_compress_pieces(pieces: Iterable[Buffer], level: int | None) -> Iterator[bytes]:
-    compressor = _zstd_module().ZstdCompressor(3 if level is None else level)
+    compressor = zstd_module().ZstdCompressor(3 if level is None else level)
     yield from map(compressor.compress, pieces)
     yield compressor.flush()
 
 
 def _zstd_decompress(data: Buffer, limit: int) -> Iterator[bytes]:
-    zstd = _zstd_module()
+    zstd = zstd_module()
     options = {zstd.DecompressionParameter.window_log_max: ZSTD_WINDOW_LOG_MAX}
     return _decompress_frames(
         lambda: zstd.ZstdDecompressor(options=options), data, limit, "zstd", (zstd.ZstdError,)
@@ -292,6 +311,8 @@ def _decompress_frames(
         frames += 1
         if frames > MAX_FRAMES:
             raise CorruptBatch(f"{name}: more than {MAX_FRAMES} frames")
+        if frames > 1:
+            yield NEXT_FRAME
         decompressor = new_decompressor()
         chunk_bytes = FIRST_CHUNK_BYTES
         while not decompressor.eof:

@@ -13,7 +13,7 @@ cramjam's own frames have block checksums, which Kafka's lack. So it compresses 
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from struct import Struct
 
 from wire.records.batch import Buffer, CorruptBatch
@@ -84,28 +84,72 @@ def _uncompressed_block(data: Buffer) -> bytes:
     return UINT32.pack(len(data) | UNCOMPRESSED) + data
 
 
-def decompress_single_block(data: Buffer) -> bytes | None:
-    """Return the content of a frame with Kafka's header and one compressed block, or None for any other data.
+def decompress_into(data: memoryview, output: memoryview, max_blocks: int) -> int | None:
+    """Decompress one frame into `output`, and return the size of its content. This is faster than `FrameReader`.
 
-    Most batches are such a frame. A small one takes several times as long in `FrameReader`.
+    Return None if the content does not fit, the frame has more than `max_blocks` blocks, or `is_one_plain_frame` is false.
+    Invalid data gives None too, and `FrameReader` then reports the error.
     """
     import cramjam  # noqa: PLC0415
 
-    block_at = len(KAFKA_HEADER) + UINT32.size
-    size = len(data) - block_at - len(END_MARK)
-    if not 0 < size <= BLOCK_BYTES:
-        return None
-    end = block_at + size
-    if data[:block_at] != KAFKA_HEADER + UINT32.pack(size) or data[end:] != END_MARK:
-        return None
-    output = bytearray(BLOCK_BYTES)
-    # Without this prefix, cramjam would also accept a block that has a size prefix of its own.
-    block = UINT32.pack(BLOCK_BYTES) + data[block_at:end]
     try:
-        content_size = cramjam.lz4.decompress_block_into(block, output)
-    except cramjam.DecompressionError as error:
-        raise CorruptBatch(f"lz4: {error}") from None
-    return bytes(memoryview(output)[:content_size])
+        if data[: len(KAFKA_HEADER)] == KAFKA_HEADER:
+            return _decompress_kafka_blocks(cramjam.lz4.decompress_block_into, data, output, max_blocks)
+        if is_one_plain_frame(data, max_blocks):
+            return cramjam.lz4.decompress_into(data, output)
+    except cramjam.DecompressionError:
+        return None
+    return None
+
+
+def _decompress_kafka_blocks(
+    decompress_block: Callable[[bytes, memoryview], int],
+    data: memoryview,
+    output: memoryview,
+    max_blocks: int,
+) -> int | None:
+    """Like `decompress_into` for a frame with Kafka's header. It has no checksums, so it needs no frame decoder."""
+    last_position = len(data) - len(END_MARK)
+    position = len(KAFKA_HEADER)
+    filled = 0
+    for _ in range(max_blocks):
+        if position >= last_position:
+            break
+        (flagged_size,) = UINT32.unpack_from(data, position)
+        size = flagged_size & ~UNCOMPRESSED
+        start = position + UINT32.size
+        position = start + size
+        if not 0 < size <= BLOCK_BYTES or position > last_position:
+            return None
+        free = output[filled : filled + BLOCK_BYTES]
+        if not flagged_size & UNCOMPRESSED:
+            # Without this prefix, cramjam would also accept a block that has a size prefix of its own.
+            filled += decompress_block(UINT32.pack(len(free)) + data[start:position], free)
+        elif size <= len(free):
+            free[:size] = data[start:position]
+            filled += size
+        else:
+            return None
+    return filled if data[position:] == END_MARK else None
+
+
+def is_one_plain_frame(data: memoryview, max_blocks: int) -> bool:
+    """Return whether `data` is a single frame without a dictionary. Java's consumer reads nothing else."""
+    if len(data) <= FLAGS_AT or data[:FLAGS_AT] != MAGIC or data[FLAGS_AT] & DICTIONARY:
+        return False
+    flags = data[FLAGS_AT]
+    overhead = 2 * UINT32.size if flags & BLOCK_CHECKSUMS else UINT32.size
+    trailer_size = len(END_MARK) + (UINT32.size if flags & CONTENT_CHECKSUM else 0)
+    last_position = len(data) - trailer_size
+    position = header_size(data)
+    for _ in range(max_blocks + 1):
+        if position > last_position:
+            return False
+        (flagged_size,) = UINT32.unpack_from(data, position)
+        if not flagged_size:
+            return position == last_position
+        position += (flagged_size & ~UNCOMPRESSED) + overhead
+    return False
 
 
 class FrameReader:

@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator
 from typing import NamedTuple
 
 from wire.records.batch import HEADER_SIZE, LOG_OVERHEAD, BatchHeader, Buffer, Codec, InvalidRecord
-from wire.records.compression import DEFAULT_LIMIT, TooLarge, decompress_pieces
+from wire.records.compression import DEFAULT_LIMIT, NEXT_FRAME, TooLarge, decompress_pieces
 from wire.records.record import check_record_count, read_varint
 
 SLICE_BYTES = 4 * 1024 * 1024  # A slice ends with the last complete record soon after this size.
@@ -42,6 +42,9 @@ class RecordSlices:
         max_record_bytes: A larger record is not decompressed. Only a record that spans slices is checked.
         max_bytes: The limit for all records together, if there is one.
         check_cancelled: Called for each decompressed piece. It can raise an exception to end the iteration.
+
+    Attributes:
+        has_several_frames: The iteration has found a second gzip member or zstd frame.
     """
 
     def __init__(
@@ -58,6 +61,7 @@ class RecordSlices:
         self._max_bytes = max_bytes
         self._check_cancelled = check_cancelled
         self._only: RecordSlice | None = None
+        self.has_several_frames = False
 
     def __iter__(self) -> Iterator[RecordSlice]:
         if self._only is None and self._header.codec == Codec.NONE:
@@ -75,6 +79,8 @@ class RecordSlices:
         for piece in decompress_pieces(header.codec, self._body, self._max_bytes, piece_limit):
             if self._check_cancelled is not None:
                 self._check_cancelled()
+            if piece == NEXT_FRAME and header.codec in (Codec.GZIP, Codec.ZSTD):
+                self.has_several_frames = True
             pieces.append(piece)
             size += len(piece)
             if size <= needed:

@@ -2,8 +2,8 @@
 
 `AppendLoop.append_inline` completes nearly every request. It leaves the rest to a task in two cases:
 
-- A batch has very many records or must be decompressed. A worker thread validates it, and also writes it if it is large
-  (log/batches/batch_file.py).
+- A batch has very many records or bytes, or is unusually compressed. A worker thread validates it, and also writes it if it
+  is large (log/batches/batch_file.py).
 - The request has so many partitions that its turn of about a millisecond is over, and other connections must run.
 
 The connection's next request waits meanwhile, so its batches stay in order. Appending removes the records from the request,

@@ -14,8 +14,9 @@ from pykbroker.log.batches.validate import (
     CLIENT,
     SMALL_BATCH_BYTES,
     SPECIAL_ATTRIBUTES,
+    SlowValidation,
     ValidatedBatch,
-    is_slow_to_validate,
+    validate_batch,
 )
 from pykbroker.server.partitions.partition import Partition
 from wire.errors import ErrorCode
@@ -99,16 +100,33 @@ class Appender:
             rejection = self.verification.errors.get((topic.topic_id, topic.name, index))
             if rejection is not None:
                 return self.reject_unverified(topic, partition, records, header, rejection)
-        if needs_checks:
-            try:
-                if is_slow_to_validate(records, header, partition.log.rules, ctx.broker.clock.now_ms()):
-                    partition.check_leader()  # fail early, before the expensive validation
-                    if acks == ACKS_ALL:
-                        partition.check_min_insync_replicas()
-                    return SlowBatch(partition, records)
-            except PARTITION_ERRORS as error:
-                return self.reject_batch(topic, partition, records, header, error)
-        return self.write(topic, partition, records, header, None)
+        if not needs_checks:
+            return self.write(topic, partition, records, header, None)
+        now_ms = ctx.broker.clock.now_ms()
+        try:
+            checked = validate_batch(records, header, partition.log.rules, CLIENT, now_ms, is_inline=True)
+        except SlowValidation:
+            return self._defer(topic, partition, records, header)
+        except ApiError:
+            # The append finds the defect again. It reports the partition's own errors first, and counts the failure.
+            checked = None
+        return self.write(topic, partition, records, header, checked)
+
+    def _defer(
+        self,
+        topic: TopicProduceData,
+        partition: Partition,
+        records: bytes | memoryview,
+        header: BatchHeader | None,
+    ) -> PartitionProduceResponse | SlowBatch:
+        """Leave a batch to a worker thread, unless the partition would reject it after the expensive validation."""
+        try:
+            partition.check_leader()
+            if self.request.acks == ACKS_ALL:
+                partition.check_min_insync_replicas()
+        except PARTITION_ERRORS as error:
+            return self.reject_batch(topic, partition, records, header, error)
+        return SlowBatch(partition, records)
 
     def record_rejection_during_recovery(
         self, topic: TopicProduceData, index: int, header: BatchHeader | None

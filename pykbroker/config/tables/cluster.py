@@ -18,7 +18,7 @@ transaction.state.log.num.partitions | int 50 | >=1 | read-only | used
 transaction.state.log.replication.factor | short 1 kafka=3 | >=1 | read-only | used
     The replication factor of `__transaction_state`. By default, each running broker gets a replica, up to 3.
 transaction.state.log.min.isr | int 1 kafka=2 | >=1 | read-only | used
-    The `min.insync.replicas` of `__transaction_state`.
+    The `min.insync.replicas` of `__transaction_state`. By default, it is 2 once the topic has three replicas.
 transaction.state.log.segment.bytes | int 104857600 | >=1 | read-only | used
     The segment size of `__transaction_state`.
 transaction.state.log.load.buffer.size | int 5242880 | >=1 | read-only | ignored:runtime

@@ -145,7 +145,7 @@ share.coordinator.state.topic.num.partitions | int 50 | >=1 | read-only | used
 share.coordinator.state.topic.replication.factor | short 1 kafka=3 | >=1 | read-only | used
     The replication factor of `__share_group_state`. By default, each running broker gets a replica, up to 3.
 share.coordinator.state.topic.min.isr | short 1 kafka=2 | >=1 | read-only | used
-    The `min.insync.replicas` of `__share_group_state`.
+    The `min.insync.replicas` of `__share_group_state`. By default, it is 2 once the topic has three replicas.
 share.coordinator.state.topic.segment.bytes | int 104857600 | >=1 | read-only | used
     The segment size of `__share_group_state`.
 share.coordinator.state.topic.compression.codec | int 0 |  | read-only | used

@@ -90,8 +90,8 @@ num.replica.alter.log.dirs.threads | int null |  | read-only | ignored:runtime
     The number of threads that move replicas between log directories.
 
 # Record validation
-pykbroker.validate.all.records | boolean false |  | cluster-wide | used
-    Whether every batch is validated as in Kafka, with compressed records and the maximum timestamp. True in test brokers.
+pykbroker.validate.all.records | boolean true |  | cluster-wide | used
+    Whether compressed records are validated. False is for tests that store an invalid batch, which can stop every consumer.
 pykbroker.log.scan.bytes.per.second | long 4194304 | >=0 | cluster-wide | used
     The read rate of the background scan for damage in replicated logs. 0 stops it, and is the default in test brokers.
 pykbroker.log.scan.interval.ms | long 604800000 | >=0 | cluster-wide | used

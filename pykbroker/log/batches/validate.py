@@ -5,21 +5,19 @@ v2. These checks need only the header, and always run: format, size, checksum, e
 matches the offsets, no control batch, a sequence number if there is a producer ID, LZ4 that Java can read, and the
 timestamp limits.
 
-The records are fully validated if:
+Then every record is parsed, because one malformed batch would stop all consumers of its partition. For most batches it is
+enough to know that the records are well-formed and agree with the header (`validate_records`). The others need a summary of
+their records: for a topic that checks keys or old timestamps, or to be rewritten. The log relies on the header: retention,
+timestamp searches, rolling and producer expiration use its largest timestamp, and compaction uses its attributes. So a
+header that contradicts its records is corrected. Records whose framing only some consumers can read are compressed again.
 
-- the header is not enough, because a compacted topic needs keys or a setting limits old timestamps or record sizes,
-- the batch is rewritten anyway, for LogAppendTime or another codec, or
-- pykbroker.validate.all.records is set, as it is in test brokers.
+The cost of a batch is unknown until it is decompressed. So the event loop calls `validate_batch` with `is_inline`, which
+raises SlowValidation before any step that may take more than a few milliseconds. A worker thread then calls it again. The
+thread decompresses the records as a stream (wire/records/slices.py), so memory limits only the size of each one.
+MAX_BATCH_BYTES and MAX_BATCH_RECORDS bound the time that a batch takes there, and its caller can cancel the validation.
 
-Otherwise an uncompressed batch gets a structural check (`validate_records`), and a compressed one is not decompressed.
-Records are decompressed as a stream (wire/records/slices.py), so memory limits only the size of each one. MAX_BATCH_BYTES
-and MAX_BATCH_RECORDS bound the time that a batch takes, and its caller can cancel the validation.
-docs/decisions/0002-log.md gives the cost, and the resulting differences from Kafka.
-
-The log relies on the header: retention, timestamp searches, rolling and producer expiration use its largest timestamp,
-and compaction uses its attributes. So a header that contradicts its records is corrected. The timestamps of a
-compressed batch are trusted if they are close to the current time, where they can do no harm. Otherwise the batch is
-decompressed.
+With pykbroker.validate.all.records=false, a compressed batch is decompressed only if it needs a summary, or if its header
+could do harm (`can_trust_compressed_header`).
 
 The checks run in Kafka's order, so that a batch with two defects gets Kafka's error code. Kafka counterparts:
 LogValidator, UnifiedLog.analyzeAndValidateRecords and ProduceRequest.validateRecords.
@@ -58,24 +56,30 @@ from wire.records.batch import (
     CorruptBatch,
     InvalidRecord,
 )
-from wire.records.compression import TooLarge, compress_pieces, has_linked_lz4_blocks
+from wire.records.bounded import decompress_bounded
+from wire.records.compression import (
+    TooLarge,
+    compress_pieces,
+    has_linked_lz4_blocks,
+    has_unusual_snappy_header,
+)
 from wire.records.legacy import message_bounds
+from wire.records.lz4_frames import is_one_plain_frame
 from wire.records.parsing import RawRecords, RecordSummary, summarize_records, validate_records
-from wire.records.record import decompress_records, read_varint, write_varint
+from wire.records.record import read_varint, write_varint
 from wire.records.slices import RecordSlice, RecordSlices, RecordTooLarge
 
 MAX_RECORD_ERRORS = 1000  # invalid records listed in one response
-# For a compressed batch that is validated. Java's producer counts a batch's uncompressed bytes in an int, and librdkafka
+# For a compressed batch. Java's producer counts a batch's uncompressed bytes in an int, and librdkafka
 # allows at most 1 GB and a million records.
 MAX_BATCH_BYTES = 4 * 1024 * 1024 * 1024
 MAX_BATCH_RECORDS = 10_000_000
 SLOW_RECORD_COUNT = 10_000  # validating this many takes 4 ms, or 0.1 ms with the C extension
-# These two apply to a batch that has to be decompressed or converted.
-SLOW_COMPRESSED_BYTES = 16 * 1024
-SLOW_COMPRESSED_COUNT = 1000
-SLOW_DECOMPRESSED_BYTES = 256 * 1024
+SLOW_PYTHON_RECORD_COUNT = 1000  # for records that are renumbered, or listed in an error
+SLOW_MESSAGE_SET_BYTES = 16 * 1024
+SLOW_COMPRESSION_BYTES = 256 * 1024  # before compression
 SLOW_CHECKSUM_BYTES = 4 * 1024 * 1024  # checksumming this many bytes takes milliseconds
-SMALL_BATCH_BYTES = 4096  # `is_slow_to_validate` is false for an uncompressed batch up to this size
+SMALL_BATCH_BYTES = 4096  # An uncompressed batch up to this size is never slow.
 # The Produce handler checks a batch with these attributes, however small it is.
 SPECIAL_ATTRIBUTES = TRANSACTIONAL_BIT | CODEC_MASK
 MAX_TRUSTED_SKEW_MS = 3_600_000  # the default of message.timestamp.after.max.ms
@@ -107,6 +111,10 @@ class AppendOrigin(Enum):
 CLIENT = AppendOrigin.CLIENT
 
 
+class SlowValidation(Exception):
+    """The batch may take too long for the event loop, so a worker thread must validate it."""
+
+
 class ValidationRules:
     """The topic settings that validation uses, precomputed."""
 
@@ -120,8 +128,9 @@ class ValidationRules:
         "log_append_time",
         "max_message_bytes",
         "max_record_bytes",
+        "needs_summary",
         "segment_bytes",
-        "validates_deeply",
+        "validates_all",
     )
 
     def __init__(self, settings: TopicSettings) -> None:
@@ -139,12 +148,8 @@ class ValidationRules:
             Codec.LZ4: settings.compression_lz4_level,
             Codec.ZSTD: settings.compression_zstd_level,
         }.get(self.codec or Codec.NONE)
-        self.validates_deeply = (
-            settings.validate_all_records
-            or self.compacted
-            or self.log_append_time
-            or self.before_max_ms != NEVER
-        )
+        self.validates_all = settings.validate_all_records
+        self.needs_summary = self.compacted or self.log_append_time or self.before_max_ms != NEVER
 
     def is_invalid_timestamp(self, timestamp: int, now_ms: int) -> bool:
         """Return whether a record with this timestamp is rejected. That never happens for -1 or with LogAppendTime."""
@@ -175,16 +180,23 @@ def validate_batch(
     now_ms: int,
     limit: int | None = None,
     check_cancelled: Callable[[], None] | None = None,
+    is_inline: bool = False,
 ) -> ValidatedBatch:
     """Validate one batch from a producer or a coordinator. `header` is the result of `header_of`.
 
-    A `limit` below the topic's decompression limit applies to all records together. The caller can try again without it.
-    `check_cancelled` is called regularly while records are decompressed, and can raise an exception to end that.
+    Args:
+        limit: Given by a worker thread. A value below the topic's decompression limit applies to all records together,
+            and the caller can try again with a higher one.
+        check_cancelled: Called regularly while records are decompressed. It can raise an exception to end that.
+        is_inline: The caller is the event loop.
 
     Raises:
         ApiError: The batch is invalid. The code is the one that Kafka returns.
+        SlowValidation: Only if `is_inline`.
     """
     from_client = origin is CLIENT
+    if is_inline and _is_slow_before_decompression(records, header):
+        raise SlowValidation
     if header is None:
         records = _convert_legacy(records, rules, limit, check_cancelled)
         header = batches.read_header(records)
@@ -212,59 +224,58 @@ def validate_batch(
             _check_unusual_header(header)
     # A coordinator limits what it accepts, and must be able to complete it even if max.message.bytes was lowered since.
     codec = attributes & CODEC_MASK
-    if codec == LZ4 and has_linked_lz4_blocks(view[HEADER_SIZE:size]):
+    body = view[HEADER_SIZE:size]
+    if codec == LZ4 and has_linked_lz4_blocks(body):
         _invalid(
             "the LZ4 frame has dependent blocks, which Java consumers cannot read; use independent blocks"
         )
-    needs_records = (
-        (rules.validates_deeply if from_client else rules.log_append_time)
+    needs_summary = (
+        (rules.needs_summary if from_client else rules.log_append_time)
         or attributes & BROKER_ONLY_BITS
         or (rules.codec is not None and codec != rules.codec)
         or timestamp - now_ms > rules.after_max_ms
     )
-    if not needs_records and codec and from_client:
-        needs_records = not can_trust_compressed_header(base_ms, timestamp, now_ms, count, length)
-    if needs_records:
-        return _validate_deeply(view[:size], header, rules, now_ms, limit, check_cancelled)
-    if from_client and not codec:
+    needs_parsing = from_client and (
+        not codec
+        or rules.validates_all
+        or not can_trust_compressed_header(base_ms, timestamp, now_ms, count, length)
+    )
+
+    data: Buffer | None = body  # the decompressed records, or None if they must be read as a stream
+    if codec and (needs_summary or needs_parsing):
+        # A batch reaches a worker thread only after the event loop has tried this.
+        data = decompress_bounded(codec, body) if limit is None else None
+        needs_summary = needs_summary or data is None or len(data) > rules.max_record_bytes
+    if needs_parsing and not needs_summary and data is not None:
         try:
-            max_delta = validate_records(view[HEADER_SIZE:size], count)
+            max_delta = validate_records(data, count)
         except InvalidRecord as error:
             _invalid(str(error))
-        if max_delta is None or base_ms + max_delta != timestamp:
-            return _validate_deeply(view[:size], header, rules, now_ms, limit, check_cancelled)
+        # Only a negative base timestamp lets a record's timestamp fall below the range of an int64.
+        needs_summary = max_delta is None or base_ms + max_delta != timestamp or base_ms < 0
+
+    if needs_summary:
+        if is_inline and (data is None or _is_slow_to_compress(len(data), codec, rules)):
+            raise SlowValidation
+        slices = _slices_of(view[:size], header, data, rules, limit, check_cancelled)
+        summary = _summarize(slices, header, rules)
+        return _apply_rules(view[:size], header, slices, summary, rules, now_ms, is_inline)
     if size > rules.segment_bytes:
         _too_large_for_segment(size, rules)
     return header, size, [view[PREFIX_SIZE:size]]
 
 
-def is_slow_to_validate(
-    records: Buffer, header: BatchHeader | None, rules: ValidationRules, now_ms: int
-) -> bool:
-    """Return whether `validate_batch` may take more than a few milliseconds, and so should run in a worker thread."""
+def _is_slow_before_decompression(records: Buffer, header: BatchHeader | None) -> bool:
     size = len(records)
-    if header is None:
-        is_legacy = size > MAGIC_OFFSET and records[MAGIC_OFFSET] != MAGIC_V2
-        return is_legacy and (size > SLOW_COMPRESSED_BYTES or _has_compressed_message(records))
-    codec = header.attributes & CODEC_MASK
-    needs_decompression = codec and (
-        rules.validates_deeply
-        or header.attributes & BROKER_ONLY_BITS
-        or (rules.codec is not None and codec != rules.codec)
-        or header.max_timestamp - now_ms > rules.after_max_ms
-        or not can_trust_compressed_header(
-            header.base_timestamp, header.max_timestamp, now_ms, header.count, header.batch_length
-        )
-    )
-    if needs_decompression:
-        return (
-            size > SLOW_COMPRESSED_BYTES
-            or header.count > SLOW_COMPRESSED_COUNT
-            or _is_highly_compressed(records, header)
-        )
-    needs_compression = rules.codec is not None and codec != rules.codec
-    max_bytes = SLOW_DECOMPRESSED_BYTES if needs_compression else SLOW_CHECKSUM_BYTES
-    return header.count > SLOW_RECORD_COUNT or size > max_bytes
+    if header is not None:
+        return header.count > SLOW_RECORD_COUNT or size > SLOW_CHECKSUM_BYTES
+    is_legacy = size > MAGIC_OFFSET and records[MAGIC_OFFSET] != MAGIC_V2
+    return is_legacy and (size > SLOW_MESSAGE_SET_BYTES or _has_compressed_message(records))
+
+
+def _is_slow_to_compress(byte_count: int, codec: int, rules: ValidationRules) -> bool:
+    """Return whether the topic requires another codec than `codec`, and compressing so many bytes is slow."""
+    return byte_count > SLOW_COMPRESSION_BYTES and rules.codec not in (None, Codec.NONE, codec)
 
 
 def can_trust_compressed_header(base_ms: int, max_ms: int, now_ms: int, count: int, length: int) -> bool:
@@ -285,17 +296,6 @@ def _has_compressed_message(records: Buffer) -> bool:
     with suppress(CorruptBatch, InvalidRecord):
         # A message's attributes follow its magic byte.
         return any(records[begin + MAGIC_OFFSET + 1] & CODEC_MASK for begin, _ in message_bounds(records))
-    return False
-
-
-def _is_highly_compressed(records: Buffer, header: BatchHeader) -> bool:
-    """Return whether a small batch decompresses to a very large one."""
-    try:
-        decompress_records(records, header, 0, SLOW_DECOMPRESSED_BYTES)
-    except TooLarge:
-        return True
-    except (CorruptBatch, InvalidRecord):
-        return False  # `validate_batch` reports the error
     return False
 
 
@@ -349,23 +349,80 @@ def _check_unusual_header(header: BatchHeader) -> None:
         )
 
 
-def _validate_deeply(
+def _slices_of(
     batch: memoryview,
     header: BatchHeader,
+    data: Buffer | None,
     rules: ValidationRules,
-    now_ms: int,
     limit: int | None,
     check_cancelled: Callable[[], None] | None,
-) -> ValidatedBatch:
-    """Run the checks that need the records, and return the batch in the form that the topic requires."""
-    if header.codec != Codec.NONE and header.count > MAX_BATCH_RECORDS:
+) -> Iterable[RecordSlice]:
+    """Return the records in a form that can be iterated repeatedly. `data` has them if they are decompressed already."""
+    if data is not None:
+        return (RecordSlice(bytes(data), header),)
+    if header.count > MAX_BATCH_RECORDS:
         # Such a count is usually false, and Kafka returns this error for a false count.
-        message = f"the batch claims more than {MAX_BATCH_RECORDS} records; send smaller batches"
-        raise ApiError(ErrorCode.INVALID_RECORD, message)
+        _invalid(f"the batch claims more than {MAX_BATCH_RECORDS} records; send smaller batches")
     max_bytes = limit if limit and limit < rules.decompression_limit else MAX_BATCH_BYTES
-    slices = RecordSlices(batch, header, rules.max_record_bytes, max_bytes, check_cancelled)
+    return RecordSlices(batch, header, rules.max_record_bytes, max_bytes, check_cancelled)
+
+
+def _apply_rules(
+    batch: memoryview,
+    header: BatchHeader,
+    slices: Iterable[RecordSlice],
+    summary: RecordSummary,
+    rules: ValidationRules,
+    now_ms: int,
+    is_inline: bool,
+) -> ValidatedBatch:
+    """Check well-formed records against the topic's settings, and return the batch in the form that the topic requires."""
+    batch_codec = header.codec
+    # `decompress_bounded` accepts only the usual framing.
+    needs_reframing = isinstance(slices, RecordSlices) and _needs_reframing(batch, batch_codec, slices)
+    if batch_codec != Codec.NONE and summary.largest_record > rules.max_record_bytes:
+        _record_too_large(summary.largest_record, rules)
+    if summary.min_timestamp < EARLIEST_MS or summary.max_timestamp > LATEST_MS:
+        _invalid("a record's timestamp does not fit into an int64")
+    needs_keys = rules.compacted and not header.attributes & CONTROL_BIT
+    has_invalid_records = (
+        (needs_keys and summary.null_keys)
+        or (rules.log_append_time and header.attributes & TIMESTAMP_TYPE_BIT)
+        or rules.is_invalid_timestamp(summary.min_timestamp, now_ms)
+        or rules.is_invalid_timestamp(summary.max_timestamp, now_ms)
+    )
+    if is_inline and has_invalid_records and header.count > SLOW_PYTHON_RECORD_COUNT:
+        raise SlowValidation
+    if has_invalid_records:
+        _reject_records(slices, header, needs_keys, rules, now_ms)
+
+    codec = batch_codec if rules.codec is None or header.is_control else rules.codec
+    body: Buffer | None = None
+    if not summary.has_consecutive_offsets:
+        if is_inline and (batch_codec != Codec.NONE or header.count > SLOW_PYTHON_RECORD_COUNT):
+            raise SlowValidation
+        body = _compress(_with_consecutive_offsets(slices), codec, rules)
+    elif codec != batch_codec or needs_reframing:
+        body = _compress((each.data for each in slices), codec, rules)
+    return _with_topic_settings(batch, body, codec, header, summary.max_timestamp, rules, now_ms)
+
+
+def _needs_reframing(batch: memoryview, codec: Codec, slices: RecordSlices) -> bool:
+    """Return whether Kafka accepts the framing of the compressed records, but some consumers stop at it.
+
+    librdkafka reads only one gzip member, and kafka-python only one zstd frame. Raise ApiError if Java cannot read the
+    records either, because Kafka then rejects them.
+    """
+    body = batch[HEADER_SIZE:]
+    if codec == Codec.LZ4 and not is_one_plain_frame(body, max_blocks=len(body)):
+        _invalid("the records are not one LZ4 frame without a dictionary, so Java consumers cannot read them")
+    return has_unusual_snappy_header(body) if codec == Codec.SNAPPY else slices.has_several_frames
+
+
+def _summarize(slices: Iterable[RecordSlice], header: BatchHeader, rules: ValidationRules) -> RecordSummary:
+    """Validate all records, and return the summary of the whole batch. Raise ApiError if they cannot be read."""
     try:
-        summary = _summarize(slices, header, rules)
+        return _merge_summaries(slices, header, rules)
     except RecordTooLarge as error:
         _record_too_large(error.size, rules)
     except TooLarge as error:
@@ -376,29 +433,11 @@ def _validate_deeply(
         _invalid(str(error))
     except CorruptBatch as error:
         _corrupt(str(error))
-    if header.codec != Codec.NONE and summary.largest_record > rules.max_record_bytes:
-        _record_too_large(summary.largest_record, rules)
-    if summary.min_timestamp < EARLIEST_MS or summary.max_timestamp > LATEST_MS:
-        _invalid("a record's timestamp does not fit into an int64")
-    needs_keys = rules.compacted and not header.attributes & CONTROL_BIT
-    if (
-        (needs_keys and summary.null_keys)
-        or (rules.log_append_time and header.attributes & TIMESTAMP_TYPE_BIT)
-        or rules.is_invalid_timestamp(summary.min_timestamp, now_ms)
-        or rules.is_invalid_timestamp(summary.max_timestamp, now_ms)
-    ):
-        _reject_records(slices, header, needs_keys, rules, now_ms)
-    codec = header.codec if rules.codec is None or header.is_control else rules.codec
-    body: Buffer | None = None
-    if not summary.has_consecutive_offsets:
-        body = _compress(_with_consecutive_offsets(slices), codec, rules)
-    elif codec != header.codec:
-        body = _compress((each.data for each in slices), codec, rules)
-    return _with_topic_settings(batch, body, codec, header, summary.max_timestamp, rules, now_ms)
 
 
-def _summarize(slices: RecordSlices, header: BatchHeader, rules: ValidationRules) -> RecordSummary:
-    """Validate all records, and return the summary of the whole batch."""
+def _merge_summaries(
+    slices: Iterable[RecordSlice], header: BatchHeader, rules: ValidationRules
+) -> RecordSummary:
     parts: list[RecordSummary] = []
     index = key_bytes = 0
     is_consecutive = True
@@ -515,7 +554,7 @@ def _too_large_for_segment(size: int, rules: ValidationRules) -> NoReturn:
 
 
 def _reject_records(
-    slices: RecordSlices, header: BatchHeader, needs_keys: bool, rules: ValidationRules, now_ms: int
+    slices: Iterable[RecordSlice], header: BatchHeader, needs_keys: bool, rules: ValidationRules, now_ms: int
 ) -> NoReturn:
     """Raise RecordValidationError with the invalid records. A missing key hides a record's other defects.
 

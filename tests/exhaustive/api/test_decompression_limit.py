@@ -30,7 +30,7 @@ from wire.records.record import Record, build_batch
 
 SETTING = "max.decompressed.message.bytes"
 MIB = 1 << 20
-VALIDATED = {"message.timestamp.before.max.ms": "1000000"}  # makes the broker decompress each batch
+VALIDATED = {"message.timestamp.before.max.ms": "1000000"}  # makes the broker summarize each batch
 
 
 def produce(broker: StorageBroker, records: bytes, version: int = 9) -> Any:
@@ -111,8 +111,9 @@ def test_lower_setting_limits_each_record_but_not_the_batch(broker: StorageBroke
     assert row.error_message.endswith(f"but {SETTING} is 1000")
 
 
-def test_only_an_explicit_limit_enables_validation() -> None:
-    default, limited = BrokerConfig({}), BrokerConfig({SETTING: "1000"})
+def test_only_an_explicit_limit_overrides_disabled_validation() -> None:
+    disabled = {"pykbroker.validate.all.records": "false"}
+    default, limited = BrokerConfig(disabled), BrokerConfig(disabled | {SETTING: "1000"})
     assert not resolve(default, {}).validate_all_records
     assert resolve(default, {SETTING: "1000"}).validate_all_records
     assert resolve(limited, {}).validate_all_records
@@ -136,15 +137,16 @@ def test_legacy_wrapper_follows_the_setting(broker: StorageBroker) -> None:
 def test_reading_a_stored_batch_follows_the_setting(
     broker: StorageBroker, large_record: bytes, read: Callable[[StorageBroker], int], error: ErrorCode
 ) -> None:
+    broker.set_topics(topic("t", config={SETTING: str(102 * MIB)}))
+    assert produce(broker, large_record).error_code == 0
     broker.set_topics(topic("t"))
-    assert produce(broker, large_record).error_code == 0, "this topic does not decompress produced batches"
     assert read(broker) == error
     broker.set_topics(topic("t", config={SETTING: str(102 * MIB)}))
     assert read(broker) == 0
 
 
 def test_compaction_reads_a_stored_batch_above_the_limit(broker: StorageBroker) -> None:
-    broker.set_topics(topic("t"))
+    broker.set_topics(topic("t", config={SETTING: str(102 * MIB)}))
     large = build_batch([Record(0, NOW_MS, b"k", bytes(101 * MIB))], codec=Codec.ZSTD)
     assert [produce(broker, each).error_code for each in (large, keyed_batch(b"k"))] == [0, 0]
     broker.set_topics(topic("t", config={"cleanup.policy": "compact"}))

@@ -431,8 +431,9 @@ def test_downconversion_can_be_turned_off(broker: StorageBroker) -> None:
 
 
 def test_batch_that_decompresses_beyond_the_limit_is_rejected(broker: StorageBroker) -> None:
-    broker.set_topics(topic("t"))
+    broker.set_topics(topic("t", config={"max.decompressed.message.bytes": str(102 << 20)}))
     append(broker, batch(bytes(101 << 20), codec=Codec.GZIP))
+    broker.set_topics(topic("t"))
     assert fetch(broker, 0, 3).error_code == ErrorCode.MESSAGE_TOO_LARGE
 
 

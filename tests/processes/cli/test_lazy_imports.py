@@ -63,7 +63,7 @@ def test_codec_libraries_are_imported_lazily() -> None:
     """This keeps the broker's startup fast."""
     code = (
         "import sys, wire.records.record, wire.records.compression, pykbroker.log.directories.log_manager\n"
-        "heavy = {'zlib', 'cramjam', 'lz4', 'crc32c', 'backports.zstd', 'json', 'uuid'} & set(sys.modules)\n"
+        "heavy = {'zlib', 'zlib_ng', 'cramjam', 'lz4', 'crc32c', 'backports.zstd', 'json', 'uuid'} & set(sys.modules)\n"
         "assert heavy <= {'zlib'}, heavy\n"
     )
     subprocess.run([sys.executable, "-c", code], check=True)

@@ -1,4 +1,4 @@
-"""Test brokers reject malformed compressed records by default, as Kafka does. `pykbroker serve` does not look at them."""
+"""Every kind of broker rejects malformed compressed records by default, as Kafka does."""
 
 from __future__ import annotations
 
@@ -59,9 +59,9 @@ def test_dev_rejects_malformed_compressed_records(tmp_path: Path) -> None:
         assert produce_compressed_twice(dev.start().bootstrap) == ErrorCode.INVALID_RECORD
 
 
-def test_serve_accepts_malformed_compressed_records(tmp_path: Path) -> None:
+def test_serve_rejects_malformed_compressed_records(tmp_path: Path) -> None:
     with ServerProcess(tmp_path) as server:
-        assert produce_compressed_twice(server.start().bootstrap) == ErrorCode.NONE
+        assert produce_compressed_twice(server.start().bootstrap) == ErrorCode.INVALID_RECORD
 
 
 def test_run_rejects_malformed_compressed_records() -> None:

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Coroutine
 from typing import Any
 from unittest.mock import Mock
 
 import pytest
 
-from pykbroker.log.batches.validate import SLOW_CHECKSUM_BYTES, SLOW_COMPRESSED_COUNT, SLOW_RECORD_COUNT
+from pykbroker.log.batches.validate import SLOW_CHECKSUM_BYTES, SLOW_RECORD_COUNT
 from pykbroker.server.coordinators.transaction_verification import PendingVerification, VerificationGuards
 from tests.support.handlers.produce_requests import only_partition, partitions_of, produce
 from tests.support.handlers.storage_broker import (
@@ -17,7 +18,9 @@ from tests.support.handlers.storage_broker import (
     batch,
     topic,
 )
+from tests.support.seeds import seeded_random
 from wire.errors import ErrorCode
+from wire.records import bounded
 from wire.records.batch import TRANSACTIONAL_BIT, Codec
 from wire.records.markers import EndMarker
 from wire.records.record import Record, build_batch
@@ -28,9 +31,7 @@ async def test_slow_validation_runs_off_the_event_loop(broker: StorageBroker) ->
     """The request has a batch with many records, a compressed one, a plain one and a corrupt one."""
     broker.set_topics(topic("t"), topic("u", config={"cleanup.policy": "compact"}), topic("v"), topic("w"))
     many = batch(*[b""] * (SLOW_RECORD_COUNT + 1))
-    compressed = build_batch(
-        [Record(0, NOW_MS, b"k", bytes(10_000))] * (SLOW_COMPRESSED_COUNT + 1), codec=Codec.GZIP
-    )
+    compressed = build_batch([Record(0, NOW_MS, b"k", bytes(10_000))] * 1000, codec=Codec.GZIP)
     bad = bytearray(many)
     bad[70] ^= 1
     waiting = produce(broker, ("t", 0, many), ("u", 0, compressed), ("v", 0, batch()), ("w", 0, bytes(bad)))
@@ -40,11 +41,32 @@ async def test_slow_validation_runs_off_the_event_loop(broker: StorageBroker) ->
     assert [each.error_code for each in found] == [0, 0, 0, ErrorCode.CORRUPT_MESSAGE]
     assert [broker.partition(name).log_end_offset for name in "tuvw"] == [
         SLOW_RECORD_COUNT + 1,
-        SLOW_COMPRESSED_COUNT + 1,
+        1000,
         1,
         0,
     ]
     assert not isinstance(produce(broker, ("t", 0, batch(*[b""] * SLOW_RECORD_COUNT))), Coroutine)
+
+
+@pytest.mark.parametrize("codec", list(Codec)[1:])
+def test_ordinary_compressed_batch_is_decompressed_once_without_a_task(
+    broker: StorageBroker, monkeypatch: pytest.MonkeyPatch, codec: Codec
+) -> None:
+    decompress = Mock(wraps=bounded.decompress_bounded)
+    monkeypatch.setattr("pykbroker.log.batches.validate.decompress_bounded", decompress)
+    monkeypatch.setattr("pykbroker.log.batches.validate.RecordSlices", None)
+    monkeypatch.setattr(bounded, "MAX_CPU_S", math.inf)
+    broker.set_topics(
+        topic("t"),
+        topic("u", config={"cleanup.policy": "compact"}),
+        topic("v", config={"compression.type": "uncompressed"}),
+    )
+    rng = seeded_random(1)
+    values = [rng.randbytes(30) * 10 for _ in range(1000)]
+    records = build_batch([Record(0, NOW_MS, b"k", each) for each in values], codec=codec)
+    for name in "tuv":
+        assert only_partition(produce(broker, (name, 0, records))).error_code == 0
+    assert decompress.call_count == 3
 
 
 async def test_checksum_of_a_huge_record_is_computed_off_the_event_loop(broker: StorageBroker) -> None:
@@ -91,7 +113,6 @@ def test_large_batch_that_cannot_be_appended_is_rejected_before_validation(
 async def test_highly_compressed_batch_is_validated_off_the_event_loop(
     broker: StorageBroker,
 ) -> None:
-    """This applies whenever the broker must decompress it: for a topic setting, or to check its timestamps."""
     broker.set_topics(
         topic("plain"),
         topic("compacted", config={"cleanup.policy": "compact"}),
@@ -102,8 +123,7 @@ async def test_highly_compressed_batch_is_validated_off_the_event_loop(
     dense = build_batch([Record(0, NOW_MS, b"k", zeros)], codec=Codec.ZSTD)
     late = build_batch([Record(0, NOW_MS + 7 * 86_400_000, b"k", zeros)], codec=Codec.ZSTD)
     assert len(dense) < 4096
-    assert not isinstance(produce(broker, ("plain", 0, dense)), Coroutine)  # stored without decompression
-    for name in ("compacted", "timed", "packed"):
+    for name in ("plain", "compacted", "timed", "packed"):
         waiting = produce(broker, (name, 0, dense))
         assert isinstance(waiting, Coroutine)
         assert only_partition(await waiting).error_code == 0
@@ -136,7 +156,7 @@ async def test_small_produce_needs_no_task_if_the_clock_ticks_once(broker: Stora
 async def test_slow_batch_is_rejected_if_its_transaction_ends_before_its_task_starts(
     broker: StorageBroker, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("pykbroker.api.producing.appender.is_slow_to_validate", lambda *_: True)
+    monkeypatch.setattr("pykbroker.log.batches.validate.SLOW_RECORD_COUNT", 0)
     broker.set_topics(topic("t"))
     guards = VerificationGuards(lambda _: 0)
     broker.transactions = Mock(watch=guards.watch, verify=lambda _: ErrorCode.NONE)

@@ -145,13 +145,10 @@ def test_topic_setting_of_another_release_is_rejected(release: str, name: str) -
         broker.create_topic("orders", config={name: 1000})
 
 
-@pytest.mark.parametrize(
-    ("name", "default", "given"),
-    [("pykbroker.validate.all.records", "true", "false"), ("group.initial.rebalance.delay.ms", "3000", "0")],
-)
-def test_given_setting_overrides_the_default_of_the_release(name: str, default: str, given: str) -> None:
-    assert BrokerConfig({"pykbroker.emulate": "4.1"}).value(name) == default
-    assert BrokerConfig({"pykbroker.emulate": "4.1", name: given}).value(name) == given
+def test_given_setting_overrides_the_default_of_the_release() -> None:
+    name = "group.initial.rebalance.delay.ms"
+    assert BrokerConfig({"pykbroker.emulate": "4.1"}).value(name) == "3000"
+    assert BrokerConfig({"pykbroker.emulate": "4.1", name: "0"}).value(name) == "0"
 
 
 def test_update_features_keeps_to_the_release() -> None:

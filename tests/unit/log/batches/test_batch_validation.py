@@ -10,13 +10,7 @@ import pytest
 
 from pykbroker.config.topic_settings import NEVER
 from pykbroker.errors import ApiError, RecordValidationError
-from pykbroker.log.batches.validate import (
-    SLOW_DECOMPRESSED_BYTES,
-    SLOW_RECORD_COUNT,
-    AppendOrigin,
-    header_of,
-    is_slow_to_validate,
-)
+from pykbroker.log.batches.validate import AppendOrigin
 from pykbroker.log.log import Log
 from tests.support.log.log_contents import log_summary
 from wire.errors import ErrorCode
@@ -32,7 +26,6 @@ from wire.records.batch import (
     verify_crc,
 )
 from wire.records.compression import compress
-from wire.records.legacy import build_wrapper, write_message
 from wire.records.record import Record, build_batch, read_records
 
 NOW = 1_700_000_000_000
@@ -115,7 +108,9 @@ def test_partial_batch_after_a_complete_one_is_dropped(disk: Any, open_log: Call
 
 
 @pytest.mark.parametrize("codec", list(Codec))
-@pytest.mark.parametrize("stated", [-1, 0, NOW - 1, NOW - 2 * 3_600_000, NOW + 2 * 3_600_000])
+@pytest.mark.parametrize(
+    "stated", [-1, 0, NOW - 1, NOW + 3, NOW + 100, NOW - 2 * 3_600_000, NOW + 2 * 3_600_000]
+)
 def test_wrong_max_timestamp_is_corrected(
     disk: Any, open_log: Callable[..., Log], codec: Codec, stated: int
 ) -> None:
@@ -231,13 +226,13 @@ def test_compacted_topic_validates_compressed_records(
 
 
 @pytest.mark.parametrize("codec", list(Codec)[1:])
-def test_compressed_records_are_validated_with_validate_all_records(
+def test_compressed_records_are_validated_unless_that_is_disabled(
     disk: Any, open_log: Callable[..., Log], codec: Codec
 ) -> None:
     batch = build_batch(RECORDS, codec=codec)
     wrong = modified_batch(source=batch, count=6, last_offset_delta=5)
-    assert open_log(disk).append(wrong, 0, NOW).last_offset == 5
-    strict = open_log(type(disk)(), validate_all_records=True)
+    assert open_log(disk, validate_all_records=False).append(wrong, 0, NOW).last_offset == 5
+    strict = open_log(type(disk)())
     assert rejection_code(strict, wrong) is ErrorCode.INVALID_RECORD
     assert rejection_code(strict, modified_batch(b"\x7f" + batch[62:], batch)) is ErrorCode.CORRUPT_MESSAGE
     assert strict.append(batch, 0, NOW).last_offset == 4
@@ -249,7 +244,9 @@ def test_compressed_batch_with_an_impossible_record_count_is_rejected(
 ) -> None:
     batch = build_batch(RECORDS, codec=codec)
     inflated = modified_batch(source=batch, count=(1 << 31) - 1, last_offset_delta=(1 << 31) - 2)
-    assert rejection_code(open_log(disk), inflated) is ErrorCode.INVALID_RECORD
+    for validates_all in False, True:
+        log = open_log(type(disk)(), validate_all_records=validates_all)
+        assert rejection_code(log, inflated) is ErrorCode.INVALID_RECORD
     many = [Record(0, NOW, None, b"")] * 5000
     assert open_log(disk).append(build_batch(many, codec=codec), 0, NOW).last_offset == 4999
 
@@ -257,7 +254,7 @@ def test_compressed_batch_with_an_impossible_record_count_is_rejected(
 @pytest.mark.parametrize("codec", list(Codec))
 def test_decompressed_record_size_is_limited(disk: Any, open_log: Callable[..., Log], codec: Codec) -> None:
     """This is max.decompressed.message.bytes of Kafka 4.4. Only max.message.bytes limits uncompressed records."""
-    log = open_log(disk, max_decompressed_message_bytes=1000, validate_all_records=True)
+    log = open_log(disk, max_decompressed_message_bytes=1000)
     small, large = (Record(0, NOW, None, b"v" * size, ()) for size in (900, 1000))
     assert log.append(build_batch([small, small], codec=codec), 0, NOW).last_offset == 1
     batch = build_batch([small, large], codec=codec)
@@ -265,17 +262,6 @@ def test_decompressed_record_size_is_limited(disk: Any, open_log: Callable[..., 
         assert log.append(batch, 0, NOW).last_offset == 3
     else:
         assert rejection_code(log, batch) is ErrorCode.INVALID_RECORD
-
-
-@pytest.mark.parametrize("codec", list(Codec))
-def test_wrong_max_timestamp_is_corrected_with_validate_all_records(
-    disk: Any, open_log: Callable[..., Log], codec: Codec
-) -> None:
-    wrong = modified_batch(source=build_batch(RECORDS, codec=codec), max_timestamp=NOW + 100)
-    log = open_log(disk, validate_all_records=True)
-    log.append(wrong, 0, NOW)
-    ((_, header),) = iterate_batches(log.read(0, 10_000, 5))
-    assert header.max_timestamp == NOW + 4
 
 
 @pytest.mark.parametrize("codec", list(Codec))
@@ -337,7 +323,7 @@ def test_wrong_offset_deltas_are_corrected(disk: Any, open_log: Callable[..., Lo
     packed = compress(codec, bytes(plain[61:]))
     batch = modified_batch(packed, attributes=int(codec))
     assert [record.offset for record in read_records(batch)] == [0, 4, 2, 3, 4]
-    for policy in ("compact", "delete")[: 1 if codec else 2]:
+    for policy in "compact", "delete":
         log = open_log(type(disk)(), cleanup_policy=(policy,))
         log.append(batch, 0, NOW)
         assert [record.offset for record in stored(log)[1]] == [0, 1, 2, 3, 4]
@@ -381,28 +367,3 @@ def test_out_of_range_max_timestamp_is_corrected_if_the_records_are_valid(
     log.append(modified_batch(max_timestamp=NOW + 9000), 0, NOW)
     header, records = stored(log)
     assert header.max_timestamp == max(record.timestamp for record in records)
-
-
-def test_only_expensive_batches_are_validated_in_a_worker_thread(
-    disk: Any, open_log: Callable[..., Log]
-) -> None:
-    """A compressed batch is expensive only if the topic's settings or its header require decompressing it."""
-    plain, compacted = open_log(disk).rules, open_log(disk, cleanup_policy=("compact",)).rules
-    small = build_batch(RECORDS, codec=Codec.GZIP)
-    inflating = build_batch([Record(0, NOW, b"k", bytes(SLOW_DECOMPRESSED_BYTES))], codec=Codec.GZIP)
-    legacy = bytearray()
-    write_message(legacy, 1, 0, NOW, b"k", b"v")
-    for records, expected in (
-        (VALID, [False, False]),
-        (modified_batch(count=SLOW_RECORD_COUNT), [False, False]),
-        (modified_batch(count=SLOW_RECORD_COUNT + 1), [True, True]),
-        (small, [False, False]),
-        (modified_batch(b"not gzip", small), [False, False]),
-        (inflating, [False, True]),
-        (modified_batch(source=inflating, max_timestamp=-1), [True, True]),
-        (bytes(legacy), [False, False]),
-        (bytes(legacy[:8] + bytes(4) + legacy[12:]), [False, False]),
-        (build_wrapper(legacy, Codec.GZIP, 1, 0, NOW), [True, True]),
-    ):
-        found = [is_slow_to_validate(records, header_of(records), rules, NOW) for rules in (plain, compacted)]
-        assert found == expected, records[:61]

@@ -12,7 +12,7 @@ from pykbroker.log.compaction.decisions import BatchFilter, OffsetMap
 from tests.support.seeds import seeded_random
 from wire.errors import ErrorCode
 from wire.records import batch as batches
-from wire.records import compression, slices
+from wire.records import compression, lz4_frames, slices
 from wire.records.batch import Codec
 from wire.records.record import Record, build_batch, read_records, write_record
 
@@ -82,6 +82,7 @@ def test_slices_change_no_result(seed, monkeypatch, disk, open_log) -> None:
         whole = outcome(batch, settings, search)
         with monkeypatch.context() as patch:
             patch.setattr(slices, "SLICE_BYTES", rng.choice([12, 100, 2000]))
+            patch.setattr("pykbroker.log.batches.validate.decompress_bounded", lambda *_: None)
             patch.setattr(compression, "MAX_CHUNK_BYTES", rng.choice([7, 500]))
             assert outcome(batch, settings, search) == whole
 
@@ -97,3 +98,37 @@ def test_lz4_with_dependent_blocks_is_rejected(validates_all) -> None:
     with pytest.raises(ApiError, match="dependent blocks") as raised:
         validate_batch(linked, header_of(linked), rules, CLIENT, NOW_MS)
     assert raised.value.code == ErrorCode.INVALID_RECORD
+
+
+@pytest.mark.parametrize("limit", [None, 1 << 23])
+@pytest.mark.parametrize("shape", ["split", "empty second", "skippable first", "dictionary"])
+def test_lz4_other_than_one_plain_frame_is_rejected(shape, limit) -> None:
+    records = bytearray()
+    write_record(records, 0, 0, None, bytes(100))
+    frame = compression.compress(Codec.LZ4, records)
+    descriptor = b"\x61\x40" + bytes(4)
+    dictionary_header = lz4_frames.MAGIC + descriptor + lz4_frames.header_checksum(descriptor).to_bytes()
+    body = {
+        "split": compression.compress(Codec.LZ4, records[:9]) + compression.compress(Codec.LZ4, records[9:]),
+        "empty second": frame + compression.compress(Codec.LZ4, b""),
+        "skippable first": b"\x50\x2a\x4d\x18" + bytes(4) + frame,
+        "dictionary": dictionary_header + frame[len(lz4_frames.KAFKA_HEADER) :],
+    }[shape]
+    batch = with_body(body, 1, Codec.LZ4)
+    with pytest.raises(ApiError, match="not one LZ4 frame") as raised:
+        validate_batch(batch, header_of(batch), ValidationRules(TopicSettings()), CLIENT, NOW_MS, limit)
+    assert raised.value.code == ErrorCode.INVALID_RECORD
+
+
+@pytest.mark.parametrize("codec", [Codec.GZIP, Codec.ZSTD, Codec.SNAPPY])
+def test_framing_that_some_consumers_cannot_read_is_replaced(codec) -> None:
+    records = bytearray()
+    write_record(records, 0, 0, None, bytes(100))
+    usual = compression.compress(codec, records)
+    if codec == Codec.SNAPPY:
+        body = usual[:11] + b"\2" + usual[12:]  # the format version
+    else:
+        body = compression.compress(codec, records[:9]) + compression.compress(codec, records[9:])
+    batch = with_body(body, 1, codec)
+    _, _, parts = validate_batch(batch, header_of(batch), ValidationRules(TopicSettings()), CLIENT, NOW_MS)
+    assert b"".join(parts) == with_body(usual, 1, codec)[batches.PREFIX_SIZE :]

@@ -18,15 +18,16 @@ from pykbroker.log.batches.validate import (
     CLIENT,
     CODECS,
     MAX_TRUSTED_SKEW_MS,
+    SlowValidation,
     ValidationRules,
     header_of,
-    is_slow_to_validate,
     validate_batch,
 )
 from tests.support.batches import records_in
 from tests.support.seeds import seeded_random
 from wire.errors import ErrorCode
 from wire.records import batch as batches
+from wire.records import bounded
 from wire.records.batch import (
     CONTROL_BIT,
     DELETE_HORIZON_BIT,
@@ -37,9 +38,9 @@ from wire.records.batch import (
     BatchHeader,
     Codec,
 )
+from wire.records.compression import compress
 from wire.records.convert import batch_to_messages
-from wire.records.record import Record, build_batch, decompress_records
-from wire.records.slices import RecordSlices
+from wire.records.record import Record, build_batch, decompress_records, write_record
 
 NOW_MS = 10 * MAX_TRUSTED_SKEW_MS
 BEFORE_MS, AFTER_MS = 50, 70
@@ -164,40 +165,62 @@ def test_batches_are_rejected_or_stored_as_the_rules_say() -> None:
     assert min(outcomes.values()) >= 20, outcomes
 
 
+def is_slow(data: bytes, settings: TopicSettings) -> bool:
+    try:
+        validate_batch(data, header_of(data), ValidationRules(settings), CLIENT, NOW_MS, is_inline=True)
+    except SlowValidation:
+        return True
+    return False
+
+
 @pytest.mark.slower
 def test_batch_is_slow_to_validate_exactly_if_the_work_exceeds_a_limit(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """The event loop validates a batch that is not slow, so the estimate must foresee every use of a codec."""
     rng = seeded_random(2)
-    calls: list[object] = []
-    monkeypatch.setattr(validate, "RecordSlices", lambda *given: calls.append(0) or RecordSlices(*given))
     for _ in range(1_500):
         case = random_case(rng)
-        header, rules, size = case.header, ValidationRules(case.settings), len(case.data)
-        calls.clear()
+        header = case.header
         if try_to_validate(case)[0]:
             continue
-        is_decompressed = bool(calls and header.codec)
-        is_compressed = not header.codec and rules.codec not in (None, header.codec)
-        amounts = {
-            "SLOW_COMPRESSED_BYTES": (size, is_decompressed),
-            "SLOW_COMPRESSED_COUNT": (header.count, is_decompressed),
-            "SLOW_DECOMPRESSED_BYTES": (
-                size if is_compressed else len(decompress_records(case.data, header)),
-                is_decompressed or is_compressed,
-            ),
-            "SLOW_RECORD_COUNT": (header.count, not is_decompressed),
-            "SLOW_CHECKSUM_BYTES": (size, not is_decompressed and not is_compressed),
-        }
-        name, is_exceeded = rng.choice([*amounts]), rng.random() < 0.5
-        amount, applies = amounts[name]
+        decompressed_size = len(decompress_records(case.data, header))
+        topic_codec = ValidationRules(case.settings).codec
+        is_compressed = topic_codec not in (None, Codec.NONE, header.codec)
+        module, name, amount, applies = rng.choice(
+            [
+                (bounded, "MAX_BYTES", decompressed_size, header.codec == Codec.GZIP),
+                (bounded, "MAX_BLOCKS", 1, header.codec == Codec.LZ4),
+                (validate, "SLOW_COMPRESSION_BYTES", decompressed_size, is_compressed),
+                (validate, "SLOW_RECORD_COUNT", header.count, True),
+                (validate, "SLOW_CHECKSUM_BYTES", len(case.data), True),
+            ]
+        )
+        is_exceeded = rng.random() < 0.5
         with monkeypatch.context() as patch:
-            patch.setattr(validate, name, amount - is_exceeded)
-            assert is_slow_to_validate(case.data, header, rules, NOW_MS) == (applies and is_exceeded), (
-                name,
-                case,
-            )
+            patch.setattr(module, name, amount - is_exceeded)
+            assert is_slow(case.data, case.settings) == (applies and is_exceeded), (name, case)
+
+
+def test_batch_is_slow_to_validate_if_many_records_are_listed_in_an_error() -> None:
+    compacted = TopicSettings(cleanup_policy=("compact",))
+    keyless = [Record(0, NOW_MS, None, b"")] * validate.SLOW_PYTHON_RECORD_COUNT
+    with pytest.raises(ApiError, match="needs a key"):
+        is_slow(build_batch(keyless), compacted)
+    assert is_slow(build_batch([*keyless, keyless[0]]), compacted)
+
+
+@pytest.mark.parametrize(
+    ("codec", "count", "expected"),
+    [(Codec.NONE, 1000, False), (Codec.NONE, 1001, True), (Codec.GZIP, 2, True)],
+)
+def test_renumbering_is_slow_for_many_or_compressed_records(codec: Codec, count: int, expected: bool) -> None:
+    records = bytearray()
+    for _ in range(count):
+        write_record(records, 0, 0, None, None)
+    body = compress(codec, records)
+    header = batches.read_header(build_batch([Record(0, NOW_MS, None, None)] * count, codec=codec))
+    header = header._replace(batch_length=HEADER_SIZE - batches.LOG_OVERHEAD + len(body))
+    assert is_slow(batches.pack_header(header, [body]) + body, TopicSettings()) == expected
 
 
 @pytest.mark.parametrize("magic", [0, 1])
@@ -206,15 +229,12 @@ def test_message_set_is_slow_to_validate_if_it_is_compressed_or_large(
     monkeypatch: pytest.MonkeyPatch, magic: int, codec: Codec
 ) -> None:
     data = build_batch([Record(0, NOW_MS, b"k", b"v" * 100)], codec=codec)
-    messages, rules = (
-        batch_to_messages(data, batches.read_header(data), 0, magic, 0),
-        ValidationRules(TopicSettings()),
-    )
+    messages = batch_to_messages(data, batches.read_header(data), 0, magic, 0)
     is_compressed = bool(messages[batches.MAGIC_OFFSET + 1] & batches.CODEC_MASK)
     assert header_of(messages) is None
     for excess in (0, 1):
-        monkeypatch.setattr(validate, "SLOW_COMPRESSED_BYTES", len(messages) - excess)
-        assert is_slow_to_validate(messages, None, rules, NOW_MS) == (is_compressed or excess > 0)
+        monkeypatch.setattr(validate, "SLOW_MESSAGE_SET_BYTES", len(messages) - excess)
+        assert is_slow(messages, TopicSettings()) == (is_compressed or excess > 0)
 
 
 def test_every_prefix_of_a_batch_is_rejected_with_an_error_code() -> None:
@@ -223,6 +243,5 @@ def test_every_prefix_of_a_batch_is_rejected_with_an_error_code() -> None:
     for size in range(len(data)):
         header = header_of(data[:size])
         assert (header is None) == (size < HEADER_SIZE)
-        assert not is_slow_to_validate(data[:size], header, rules, NOW_MS)
         with pytest.raises(ApiError, match=r"INVALID_RECORD|CORRUPT_MESSAGE"):
-            validate_batch(data[:size], header, rules, CLIENT, NOW_MS)
+            validate_batch(data[:size], header, rules, CLIENT, NOW_MS, is_inline=True)

@@ -19,7 +19,7 @@ LONG = [Record(0, NOW_MS, None, bytes(MAX_INLINE_BYTES)), Record(0, NOW_MS + MAX
 
 
 def overstated_batch(timestamp: int) -> bytes:
-    """Return a compressed batch whose max timestamp is later than that of its records."""
+    """Return a compressed batch whose max timestamp is later than that of its records, which validation corrects."""
     data = build_batch([Record(0, NOW_MS, None, b"v")], codec=Codec.GZIP)
     header = batches.read_header(data)._replace(max_timestamp=timestamp)
     return batches.pack_header(header, [data[HEADER_SIZE:]]) + data[HEADER_SIZE:]
@@ -49,7 +49,7 @@ def test_expensive_batch_is_searched_in_a_worker_thread(
 
 
 def test_one_batch_is_decompressed_per_step(disk: Any, open_log: Callable[..., Log]) -> None:
-    log = open_log(disk)
+    log = open_log(disk, validate_all_records=False)
     for _ in range(100):
         log.append(overstated_batch(NOW_MS + 1000), 0, NOW_MS)
     search, steps = log.search_timestamp(NOW_MS + 1000), 0
@@ -61,7 +61,7 @@ def test_one_batch_is_decompressed_per_step(disk: Any, open_log: Callable[..., L
 
 
 def test_long_scan_is_split_into_steps(disk: Any, open_log: Callable[..., Log]) -> None:
-    log = open_log(disk)
+    log = open_log(disk, validate_all_records=False)
     log.append(overstated_batch(NOW_MS + 1000), 0, NOW_MS)
     plain = build_batch([Record(0, NOW_MS, None, b"v")])
     for _ in range(5 * HEADERS_PER_STEP):
@@ -92,7 +92,7 @@ def test_max_timestamp_search_ignores_deleted_records(
 
 def test_search_fails_with_estale_if_its_segment_is_deleted(disk: Any, open_log: Callable[..., Log]) -> None:
     """The caller then starts a new search."""
-    log = open_log(disk, segment_bytes=200)
+    log = open_log(disk, segment_bytes=200, validate_all_records=False)
     for _ in range(4):
         log.append(overstated_batch(NOW_MS + 1000), 0, NOW_MS)
     search = log.search_timestamp(NOW_MS + 1000)

@@ -150,6 +150,11 @@ BUGS = (
                 "        return not now_ms - self.before_max_ms <= timestamp",
                 "        return timestamp == 0 or not now_ms - self.before_max_ms <= timestamp",
             ),
+            Edit(
+                "pykbroker/log/batches/validate.py",
+                "self.needs_summary = self.compacted or",
+                "self.needs_summary = True or",
+            ),
         ),
     ),
 )
