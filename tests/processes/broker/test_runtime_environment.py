@@ -126,9 +126,9 @@ async def test_missing_codec_is_logged_at_startup(
     assert not caplog.records
     monkeypatch.setitem(sys.modules, "cramjam", None)  # As if it were not installed.
     await import_codecs(InlineThreads())
-    (record,) = caplog.records
-    assert "compression.type=snappy" in record.getMessage()
-    assert "cramjam" in record.getMessage()
+    lz4, snappy = sorted(record.getMessage() for record in caplog.records)
+    assert "compression.type=lz4: import of cramjam" in lz4
+    assert "compression.type=snappy: import of cramjam" in snappy
 
 
 async def test_late_import_is_retried_when_descriptors_are_exhausted(
@@ -154,6 +154,7 @@ ELSEWHERE += "pykbroker.windows", "pykbroker.machine.task_poller"  # for other s
 ELSEWHERE += "cryptography.hazmat.primitives.serialization", "http.client", "jwt", "jwt.algorithms"
 ELSEWHERE += "pykbroker.server.peers.gssapi_client", "pykbroker.server.security.gssapi_server"
 ELSEWHERE += ("cryptography",)  # loaded with a certificate that has the subject of its CA
+ELSEWHERE += ("zlib_ng",)  # loaded by import_codecs
 ELSEWHERE += ("crc32c",)  # loaded by the first checksum, which import_remaining computes
 for name in modules():
     with suppress(ImportError):  # zstd has another home in each Python
