@@ -1,7 +1,7 @@
 """The context that a handler receives together with its request.
 
 Each connection has one `Context` and reuses it, since its requests are handled strictly in sequence. A handler must not
-keep the context after it has responded.
+keep the context after it has responded. A pipelined request continues with a copy.
 
 Kafka counterpart: RequestContext.
 """
@@ -131,6 +131,18 @@ class Context:
         self.software = ("unknown", "unknown")
         self._threads = threads
         self.warn_about_client = warn_about_client
+
+    def take_request(self) -> Context:
+        """Return a new context with the current request, so that the connection's next request can use this one."""
+        taken = Context(self.broker, self.connection, self._threads, self.warn_about_client)
+        taken.version = self.version
+        taken.client_id = self.client_id
+        taken.correlation_id = self.correlation_id
+        taken.request_bytes = self.request_bytes
+        taken.began_ns = self.began_ns
+        taken.recorded = self.recorded
+        self.recorded = None
+        return taken
 
     def allows(self, operation: AclOperation, kind: ResourceType, name: str) -> bool:
         """Return whether the client may perform the operation on the resource.

@@ -1,4 +1,4 @@
-"""Requests that wait for partitions: a Fetch for records, and a Produce for its replicas.
+"""Requests that wait for partitions: a Fetch for records, and a Produce for its replicas or its flush.
 
 Starting a Trio task with a timeout, and waking it, costs more than such a request itself. So a handler returns a
 `DelayedOperation`, which purgatory.py completes without a task of its own. An operation can
@@ -38,6 +38,10 @@ class DelayedOperation(ABC, Generic[T]):
     @abstractmethod
     def try_complete(self) -> T | Coroutine[object, None, T | None] | None:
         """Return the response, or rearm the waiter and return None. If that needs a task, return its coroutine."""
+
+    def is_waiting_for_flush(self) -> bool:
+        """Return whether this is a Produce request that may be pipelined (produce_pipeline.py)."""
+        return False
 
     def finish(self) -> None:
         """Stop waiting, because `try_complete` has returned the response."""

@@ -24,7 +24,7 @@ from collections import defaultdict
 from collections.abc import Awaitable
 from copy import copy
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, cast
 
 from pykbroker.api.bound_apis import (
     LARGE_REQUEST_BYTES,
@@ -46,6 +46,8 @@ from pykbroker.api.delayed_operations import DelayedOperation
 from pykbroker.api.error_codes import client_error
 from pykbroker.api.forwarding import handle_or_forward
 from pykbroker.api.long_requests import RequestThreads, use_and_free
+from pykbroker.api.pending_flushes import FLUSH_AWAITING_APIS, handle_after_flushes
+from pykbroker.api.produce_pipeline import ProducePipeline
 from pykbroker.api.purgatory import DelayedRequest, Purgatory
 from pykbroker.api.recovering_logs import TIMEOUT_FIELDS, handle_after_recovery
 from pykbroker.api.request_costs import RequestCost, TimedAwaitable
@@ -63,6 +65,7 @@ from wire.parsing import lenient_text
 from wire.schema import WireStruct
 
 if TYPE_CHECKING:
+    from pykbroker.api.producing.acks import DelayedProduce
     from pykbroker.api.request_quotas import QuotaMeter, QuotaUsage
     from pykbroker.api.services import Services
 
@@ -90,8 +93,9 @@ unpack_header = REQUEST_HEADER.unpack_from
 class DispatchState(Context):
     """A connection's context, with what only the dispatcher needs. `caches` has the last cache of each API key."""
 
-    __slots__ = ("caches",)
+    __slots__ = ("caches", "pipeline")
     caches: dict[int, Cache]
+    pipeline: ProducePipeline | None
     quota_usage: QuotaUsage | None
 
 
@@ -111,6 +115,7 @@ class Dispatcher:
         self._meter: QuotaMeter | None = None
         self._bound: dict[tuple[int, int], BoundApi] = {}
         self._purgatory = Purgatory()
+        self._pipeline_purgatory = Purgatory()
         self._threads = RequestThreads(broker.world.threads)
         self._warnings_by_reason = RepetitionCounter(
             broker.clock.monotonic_ms, always_log=WARNINGS_PER_REASON
@@ -188,14 +193,44 @@ class Dispatcher:
             result = error_response(bound, ctx, request, error)
         if type(result) is Encoded or type(result) is bound.cls or result is None:
             return respond(bound, ctx, request, result)
-        # A task is needed to measure the time of a waiting request, for a request quota.
-        if isinstance(result, DelayedOperation) and (ctx.quota_usage is None or not ctx.quota_usage.is_timed):
-            encode_now = partial(respond, bound, ctx, request)
-            encode_later = partial(respond_later, bound, ctx, request)
-            cost = None if self.costs is None else self.costs[bound.api.name]
-            self._purgatory.add(DelayedRequest(ctx.connection, result, encode_now, encode_later, cost))
-            return DELAYED
+        if isinstance(result, DelayedOperation):
+            return self._delay(bound, ctx, request, result)
         return respond_later(bound, ctx, request, result)
+
+    def _delay(
+        self, bound: BoundApi, ctx: DispatchState, request: Request, operation: DelayedOperation[Any]
+    ) -> ServeResult:
+        """Let a request wait, if possible without a task."""
+        connection = ctx.connection
+        usage = ctx.quota_usage
+        cost = None if self.costs is None else self.costs[bound.api.name]
+
+        # A request is charged before it is pipelined, because a throttled connection must not start another.
+        if operation.is_waiting_for_flush():
+            is_throttled = usage is not None and usage.settle(bound.api.key, request)
+            if not is_throttled and connection.pipeline_request():
+                self._pipeline(bound, ctx, cast("DelayedProduce", operation), cost)
+                return None
+
+        # A task is needed to measure the time of a waiting request, for a request quota.
+        if usage is not None and usage.is_timed:
+            return respond_later(bound, ctx, request, operation)
+        encode_now = partial(respond, bound, ctx, request)
+        encode_later = partial(respond_later, bound, ctx, request)
+        self._purgatory.add(
+            DelayedRequest(connection, operation, encode_now, encode_later, connection.complete, cost)
+        )
+        return DELAYED
+
+    def _pipeline(
+        self, bound: BoundApi, ctx: DispatchState, operation: DelayedProduce, cost: RequestCost | None
+    ) -> None:
+        if ctx.pipeline is None:
+            ctx.pipeline = ProducePipeline(ctx.connection, self._pipeline_purgatory)
+        own_ctx = cast("DispatchState", ctx.take_request())
+        operation.use_context(own_ctx)
+        # The decoded request has no records any more, unlike the bytes that a cache was given.
+        ctx.pipeline.add(operation, partial(respond, bound, own_ctx, operation.appender.request), cost)
 
     def _process_timed(
         self, bound: BoundApi, ctx: DispatchState, buffer: Buffer, at: int, end: int
@@ -237,6 +272,7 @@ class Dispatcher:
     def _create_context(self, connection: Connection) -> DispatchState:
         ctx = DispatchState(self._broker, connection, self._threads, self.warn_about_client)
         ctx.caches = {}
+        ctx.pipeline = None
         ctx.skips_idle_partitions = not self._uses_construct
         connection.attach_context(ctx)
         return ctx
@@ -277,6 +313,8 @@ class Dispatcher:
         bound = BoundApi(api, version, self._uses_construct, cache_type_of(api))
         if api.name in CONTROLLER_APIS:
             bound.handle = partial(handle_on_controller, bound, bound.handle)
+        if api.name in FLUSH_AWAITING_APIS:
+            bound.handle = partial(handle_after_flushes, bound.handle)
         if api.name in TIMEOUT_FIELDS:
             bound.handle = partial(handle_after_recovery, bound.handle, api.name)
         for wrapper in self._wrappers:

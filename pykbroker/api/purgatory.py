@@ -23,12 +23,18 @@ from pykbroker.server.net.connection import Connection, ResponseFrame
 
 @dataclass(slots=True)
 class DelayedRequest:
-    """An operation, and how to respond with its result. `encode_later` also turns an exception into a response."""
+    """An operation, and how to respond with its result.
+
+    Attributes:
+        encode_later: Also turns an exception into a response.
+        send: Receives the result of `encode`.
+    """
 
     connection: Connection
     operation: DelayedOperation[Any]
     encode: Callable[[Any], ResponseFrame | None]
     encode_later: Callable[[Awaitable[Any]], Awaitable[ResponseFrame | None]]
+    send: Callable[[ResponseFrame | None], None]
     cost: RequestCost | None = None
 
 
@@ -92,9 +98,10 @@ class Purgatory:
             connection.spawn(connection.await_response, response)
         else:
             operation.finish()
+            send = request.send
             # These refer to the request's buffer, which is about to be reused.
             del request, operation
-            connection.complete(result)
+            send(result)
         return False
 
     async def _run(self) -> None:

@@ -84,6 +84,7 @@ class Broker(BrokerComponents):
 
     async def _serve(self, on_ready: Callable[[], None]) -> None:
         async with trio.open_nursery() as nursery:
+            nursery.start_soon(self.replicas.flusher.run)
             self.start_coordinators(nursery)
             await self._join_cluster()
             if not self._stopping.is_set():
@@ -162,7 +163,7 @@ class Broker(BrokerComponents):
     async def _shut_down(self) -> None:
         """Do the part of a shutdown that needs the services to be running."""
         if TRANSACTION_STATE_TOPIC in self.metadata.image.topics:
-            self.transactions.write_completions()
+            await self.transactions.write_completions()
         if self.replication is not None:
             try:
                 await self.replication.controlled_shutdown()

@@ -245,6 +245,7 @@ class BrokerComponents(ABC):
             image=self._current_image,
             session_may_have_expired=self._may_have_lost_session,
             new_partition=Partition if self.metrics is None else self.metrics.traffic.new_partition,
+            is_temporary=self.world.is_temporary,
         )
         self.fetches = FetchManager(self.config, self.clock)
         self.local_commands = LocalCommands(self.id, self.replicas)
@@ -489,6 +490,7 @@ class BrokerComponents(ABC):
             logger.info("Emulating %s", self.config.release)
         dispatcher = self.dispatcher = new_dispatcher(self, *self._wrappers)
         nursery.start_soon(poller.run)
+        self.replicas.flusher.use_poller(poller)
         self.security.start(nursery, dispatcher, self.registration.wait, self._is_controller)
         self.ports.serve(
             nursery,

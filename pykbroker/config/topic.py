@@ -95,6 +95,8 @@ def resolve(broker: BrokerConfig, overrides: Mapping[str, str]) -> TopicSettings
         else:
             value = broker.parsed(broker_name)
         values[field] = tuple(value) if isinstance(value, list) else value
+    if "flush.messages" not in overrides and not broker.is_set(SYNONYMS["flush.messages"]):
+        values["flush_messages"] = None
     if "internal.segment.bytes" in overrides:
         values["segment_bytes"] = topic_value(broker, overrides, "internal.segment.bytes")
     # The default limit protects only the broker's memory. An explicit one also protects consumers, so it is always checked.

@@ -42,7 +42,8 @@ class TopicSettings:
     min_cleanable_dirty_ratio: float = 0.5
     min_compaction_lag_ms: int = 0
     max_compaction_lag_ms: int = NEVER
-    flush_messages: int = NEVER
+    # None unless it is set explicitly. A leader then flushes before it commits a record that no follower has.
+    flush_messages: int | None = None
     flush_ms: int = NEVER
     message_downconversion_enable: bool = True
     preallocate: bool = False

@@ -906,8 +906,13 @@ class Log:
 
     @property
     def recovery_point(self) -> int:
-        """The offset below which all records are flushed."""
+        """The offset below which all records and their indexes are flushed."""
         return self.flush_state.recovery_point
+
+    @property
+    def flushed_offset(self) -> int:
+        """The offset below which all records survive a power cut."""
+        return self.flush_state.flushed_offset
 
     def prepare_checkpoint(self) -> bool:
         """Return whether a flush should precede the next checkpoint, because recovery would otherwise read too much.
@@ -934,14 +939,24 @@ class Log:
         A job covers only a few segments, so the caller repeats until it gets None. After a failed flush this always
         raises OSError (invariant 3).
         """
-        if self.failure is not None:
-            raise self._offline_error(self.failure)
-        self.files.check_access(self.path)
+        self._check_flushable()
         if self.flush_state.is_flushed(self.log_end_offset):
             return None
         return self.flush_state.create_job(
             self.pool, self.path, self.segments, self.log_end_offset, self.token
         )
+
+    def begin_segment_flush(self) -> FlushJob:
+        """Like `begin_flush`, for a job that needs no free space. It advances only `flushed_offset`."""
+        self._check_flushable()
+        return self.flush_state.create_segment_job(
+            self.pool, self.path, self.segments, self.log_end_offset, self.token
+        )
+
+    def _check_flushable(self) -> None:
+        if self.failure is not None:
+            raise self._offline_error(self.failure)
+        self.files.check_access(self.path)
 
     def end_flush(self, job: FlushJob) -> None:
         """Apply a job's result. After a failed fsync the disk's contents are unknown, so the log rejects appends."""

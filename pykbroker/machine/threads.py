@@ -49,8 +49,8 @@ class Threads(Protocol):
     async def run_on_separate_loop(self, main: Callable[[], Awaitable[T]]) -> T:
         """Run `main` on a separate event loop, so that this loop never delays it. Cancelling the caller cancels it."""
 
-    def worker(self, poller: ReadinessPoller) -> Worker | None:
-        """Start a thread for short jobs that reports completions through `poller`. On None, the caller must use `run`."""
+    def worker(self, poller: ReadinessPoller, max_threads: int = 1) -> Worker | None:
+        """Start a `Worker`, which reports completions through `poller`. On None, the caller must use `run`."""
 
     def for_each(self, work: Callable[[T], object], items: Iterable[T]) -> None:
         """Call `work` for each item, possibly in parallel, and block until all are done. `work` must not raise."""
@@ -111,9 +111,9 @@ class WorkerThreads:
         await trio.lowlevel.checkpoint_if_cancelled()
         return other_loop.results.pop()
 
-    def worker(self, poller: ReadinessPoller) -> Worker | None:
+    def worker(self, poller: ReadinessPoller, max_threads: int = 1) -> Worker | None:
         try:
-            return Worker(poller)
+            return Worker(poller, max_threads)
         except RuntimeError as error:
             self._log_thread_limit(error)
             return None
@@ -222,32 +222,47 @@ class ReadinessPoller(Protocol):
 
 
 class Worker:
-    """A thread for short blocking jobs, whose completions reach the event loop through a poller, as requests do.
+    """Threads for short blocking jobs, whose completions reach the event loop through a poller, as requests do.
+
+    One thread runs the jobs in order. Up to `max_threads` are started if jobs would otherwise wait.
 
     Trio's worker threads cost as much as an fsync: an empty function takes 234 us of wall time and 153 us of CPU time
     there, and 84 us and 40 us here (2 cores).
     """
 
-    def __init__(self, poller: ReadinessPoller) -> None:
+    def __init__(self, poller: ReadinessPoller, max_threads: int = 1) -> None:
+        self._max_threads = max_threads
+        self._threads: list[DaemonThread] = []
+        self._unfinished_count = 0
         self._jobs: SimpleQueue[tuple[Callable[[], None], OnDone] | None] = SimpleQueue()
         self._completed: deque[tuple[OnDone, OSError | None]] = deque()
         # Windows cannot poll a pipe.
         self._wakeup_receiver, self._wakeup_sender = system.socket.socketpair()
         self._wakeup_receiver.setblocking(False)
         self._wakeup_sender.setblocking(False)
-        self._thread = DaemonThread(target=self._run_jobs, name="worker")
-        self._thread.start()
+        self._add_thread()
         self._poller = poller
         poller.add(self._wakeup_receiver.fileno(), self._run_callbacks)
 
     def start(self, work: Callable[[], None], done: OnDone) -> None:
-        """Run `work` in the thread, and then call `done` on the event loop with its OSError or None."""
+        """Run `work` in a thread, and then call `done` on the event loop with its OSError or None."""
         self._jobs.put((work, done))
+        self._unfinished_count += 1
+        if len(self._threads) < min(self._unfinished_count, self._max_threads):
+            with suppress(RuntimeError):  # At the process limit, the job waits for one of the other threads.
+                self._add_thread()
+
+    def _add_thread(self) -> None:
+        thread = DaemonThread(target=self._run_jobs, name="worker")
+        thread.start()
+        self._threads.append(thread)
 
     def close(self) -> None:
-        """Wait for all jobs, call their callbacks, and stop the thread."""
-        self._jobs.put(None)
-        self._thread.join()
+        """Wait for all jobs, call their callbacks, and stop the threads."""
+        for _ in self._threads:
+            self._jobs.put(None)
+        for thread in self._threads:
+            thread.join()
         self._run_callbacks(False)
         self._poller.remove(self._wakeup_receiver.fileno())
         self._wakeup_receiver.close()
@@ -269,5 +284,6 @@ class Worker:
             self._wakeup_receiver.recv(4096)
         while self._completed:
             done, error = self._completed.popleft()
+            self._unfinished_count -= 1
             done(error)
         return False

@@ -28,6 +28,8 @@ class World:
     threads: Threads
     # Set if the broker has its own process, and may start children (installation/package_stamp.py).
     package_stamp: str | None = None
+    # The files disappear with the process, so only the flushes that a setting requires are worth a wait.
+    is_temporary: bool = False
 
 
 def real_world(package_stamp: str | None = None) -> World:

@@ -2,10 +2,11 @@
 
     acks=1    respond after the write; but while another broker may have been elected leader, first wait until
               this broker's leadership is confirmed or the batch is committed (server/partitions/roles.py)
-    acks=-1   respond when the high watermark has passed the batch, or after timeout_ms
+    acks=-1   respond when the high watermark has passed the batch, or after timeout_ms; if the ISR is this broker
+              alone, that takes a flush (server/partitions/partition.py)
     acks=0    send no response; if an append fails, close the connection so that the producer notices
 
-The handler verifies the transaction if there is one, checks and appends each batch, waits for the replicas, and responds.
+The handler verifies the transaction if there is one, checks and appends each batch, waits until it is durable, and responds.
 api/producing has these steps. Most requests never wait, so a coroutine takes over only at the first step that must. One
 partition's error does not affect the others. Kafka's counterpart is KafkaApis.handleProduceRequest.
 
@@ -20,7 +21,7 @@ from collections.abc import Awaitable
 
 from pykbroker.api.context import Context, MaybeAwaitable
 from pykbroker.api.long_requests import maybe_await
-from pykbroker.api.producing.acks import ack_deadline, delay_response, release_records, respond_after_acks
+from pykbroker.api.producing.acks import delay_response
 from pykbroker.api.producing.append_loop import AppendLoop
 from pykbroker.api.producing.appender import Appender
 from pykbroker.api.producing.responses import build_response
@@ -61,8 +62,7 @@ async def append_rest_and_respond(
     appender: Appender, batches: AppendLoop, guard: TransactionGuard
 ) -> ProduceResponse | None:
     await batches.append_rest(guard)
-    release_records(appender)
-    return await respond_after_acks(appender, ack_deadline(appender))
+    return await maybe_await(delay_response(appender) if appender.pending else build_response(appender))
 
 
 def error_response(ctx: Context, request: ProduceRequest, error: ApiError) -> ProduceResponse | None:

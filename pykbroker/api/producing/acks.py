@@ -2,108 +2,109 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Coroutine
+from collections.abc import Callable
 
 import trio
 
+from pykbroker.api.context import Context
 from pykbroker.api.delayed_operations import DelayedOperation
 from pykbroker.api.partitions import PARTITION_ERRORS
-from pykbroker.api.producing.appender import Appender
+from pykbroker.api.producing.appender import Appender, PendingAck
 from pykbroker.api.producing.checks import ACKS_ALL
 from pykbroker.api.producing.errors import set_error
 from pykbroker.api.producing.responses import build_response
 from pykbroker.errors import ApiError
 from pykbroker.machine.files import OUT_OF_DESCRIPTORS
-from pykbroker.server.partitions.partition_reads import READ_UNCOMMITTED
-from pykbroker.server.partitions.waiters import FetchWaiter
+from pykbroker.server.partitions.waiters import AWAITS_ACKS, FetchWaiter
 from wire.errors import ErrorCode
 from wire.messages.produce import ProduceResponse
 
-MAX_DELAYED_PARTITIONS = 50  # A change in any of them wakes a `DelayedProduce`.
+RECHECK_S = 10.0  # The next deadline of a request that has expired, but still waits for a flush.
 
 
-def delay_response(appender: Appender) -> Awaitable[ProduceResponse | None]:
-    """Return something to await for the response of a request that has pending batches. It usually needs no task."""
-    release_records(appender)
-    if appender.request.acks == ACKS_ALL and len(appender.pending) <= MAX_DELAYED_PARTITIONS:
-        return DelayedProduce(appender)
-    return respond_after_acks(appender, ack_deadline(appender))
-
-
-def release_records(appender: Appender) -> None:
-    """Free the memory of the records, because waiting for a slow follower must not block other producers."""
+def delay_response(appender: Appender) -> DelayedProduce | None:
+    """Return something to await for the response of a request that has pending batches, or None for acks=0."""
+    if not appender.request.acks:
+        build_response(appender)  # This raises if an append has failed.
+        return None
+    # Free the memory of the records, because waiting for a slow follower must not block other producers.
     appender.ctx.connection.release_buffer(appender.ctx.request_bytes - appender.record_bytes)
-
-
-def ack_deadline(appender: Appender) -> float:
-    return trio.current_time() + max(0, appender.request.timeout_ms) / 1000
-
-
-async def respond_after_acks(appender: Appender, deadline: float) -> ProduceResponse | None:
-    """Wait until every appended batch can be acknowledged or the request times out, and return the response."""
-    acks = appender.request.acks
-    for partition, end_offset, truncations, row in appender.pending:
-        try:
-            if acks == ACKS_ALL:
-                with trio.move_on_at(deadline) as scope:
-                    await partition.wait_high_watermark(end_offset, truncations)
-            else:
-                await partition.wait_flushed(end_offset)
-                with trio.move_on_at(deadline) as scope:
-                    if acks:
-                        await partition.wait_leadership_confirmed(end_offset, truncations)
-            if scope.cancelled_caught:
-                raise ApiError(ErrorCode.REQUEST_TIMED_OUT)
-        except PARTITION_ERRORS as error:
-            # If file descriptors ran out, the batch is in the log and a later flush covers it. After
-            # KAFKA_STORAGE_ERROR, librdkafka would report it as not persisted.
-            is_kept = isinstance(error, OSError) and error.errno in OUT_OF_DESCRIPTORS
-            set_error(
-                appender.ctx,
-                partition.topic,
-                row,
-                ApiError(ErrorCode.REQUEST_TIMED_OUT) if is_kept else error,
-            )
-            appender.failures.append((partition.topic, row))
-    return build_response(appender)
+    return DelayedProduce(appender)
 
 
 class DelayedProduce(DelayedOperation[ProduceResponse]):
-    """A request with acks=all that waits for the high watermark, as a consumer does.
+    """A request that waits for its batches, one partition after the other. Their flushes and replication overlap anyway.
 
-    A flush, an error and the timeout are left to `respond_after_acks`.
+    As in Kafka, `timeout_ms` limits only the wait for other brokers, and not that for the leader's own flush.
     """
 
     def __init__(self, appender: Appender) -> None:
         self.appender = appender
+        self.deadline = trio.current_time() + max(0, appender.request.timeout_ms) / 1000
+        self._settled_count = 0
+
+    def is_waiting_for_flush(self) -> bool:
+        """Return whether this broker is the only ISR member of every pending partition, and has to flush it.
+
+        Only then may the connection's next request start. A change of the leader fails every waiting request, and a
+        producer without idempotence then writes all of them again.
+        """
+        for each in self.appender.pending:  # noqa: SIM110 - a generator would cost more than the checks
+            if len(each.partition.isr) > 1 or not each.partition.needs_flush:
+                return False
+        return True
+
+    def use_context(self, ctx: Context) -> None:
+        self.appender.ctx = ctx
 
     def watch(self, on_resume: Callable[[], None] | None) -> None:
-        appender = self.appender
-        self.deadline = ack_deadline(appender)
-        partitions = [each.partition for each in appender.pending]
-        queue = appender.ctx.broker.fetches.producer_queue
-        self.waiter = FetchWaiter(partitions, 1, queue, READ_UNCOMMITTED, on_resume)
-        if not self._waits_for_replicas():
+        is_settled = self._settle()
+        partitions = () if is_settled else (self.appender.pending[self._settled_count].partition,)
+        queue = self.appender.ctx.broker.fetches.producer_queue
+        self.waiter = FetchWaiter(partitions, 1, queue, AWAITS_ACKS, on_resume)
+        if is_settled:
             self.waiter.wake()
 
-    def _waits_for_replicas(self) -> bool:
-        """Remove the committed batches from `pending`, and return whether the others need only their replicas."""
-        pending = self.appender.pending
-        try:
-            while pending:
-                oldest = pending[0]
-                if not oldest.partition.is_committed(oldest.end_offset, oldest.truncations):
-                    break
-                del pending[0]
-        except ApiError:
-            return False
-        return bool(pending) and not pending[0].partition.flush_messages
-
-    def try_complete(self) -> ProduceResponse | Coroutine[object, None, ProduceResponse | None] | None:
-        if self._waits_for_replicas() and not self.is_expired:
+    def try_complete(self) -> ProduceResponse | None:
+        response = self.response_if_settled()
+        if response is None:
+            self.waiter.add(self.appender.pending[self._settled_count].partition)
             self.waiter.rearm(1)
-            return None
-        if not self.appender.pending:
-            return build_response(self.appender)
-        self.waiter.close()
-        return respond_after_acks(self.appender, self.deadline)
+            if self.is_expired:
+                self.deadline = trio.current_time() + RECHECK_S
+        return response
+
+    def response_if_settled(self) -> ProduceResponse | None:
+        """Return the response if no batch has to wait any more. This needs no waiter."""
+        return build_response(self.appender) if self._settle() else None
+
+    def _settle(self) -> bool:
+        """Skip the batches that can be acknowledged or have failed, and return whether none is left."""
+        pending = self.appender.pending
+        while self._settled_count < len(pending):
+            batch = pending[self._settled_count]
+            try:
+                if not self._is_durable(batch):
+                    return False
+            except PARTITION_ERRORS as error:
+                self._fail(batch, error)
+            self._settled_count += 1
+        return True
+
+    def _is_durable(self, batch: PendingAck) -> bool:
+        partition, end_offset, truncations, _ = batch
+        if self.appender.request.acks == ACKS_ALL:
+            is_durable = partition.is_committed(end_offset, truncations)
+        else:
+            is_durable = partition.is_stored(end_offset, truncations)
+        if not is_durable and self.is_expired and not partition.awaits_flush(end_offset):
+            raise ApiError(ErrorCode.REQUEST_TIMED_OUT)
+        return is_durable
+
+    def _fail(self, batch: PendingAck, error: ApiError | OSError) -> None:
+        # If file descriptors ran out, the batch is in the log and a later flush covers it. After KAFKA_STORAGE_ERROR,
+        # librdkafka would report it as not persisted.
+        if isinstance(error, OSError) and error.errno in OUT_OF_DESCRIPTORS:
+            error = ApiError(ErrorCode.REQUEST_TIMED_OUT)
+        set_error(self.appender.ctx, batch.partition.topic, batch.row, error)
+        self.appender.failures.append((batch.partition.topic, batch.row))

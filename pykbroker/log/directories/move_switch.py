@@ -126,7 +126,7 @@ def replace(dirs: LogManager, move: LogMove, unique: bytes) -> Log:
     new.flush_state.durable_log_start = min(old.flush_state.durable_log_start, new.log_start_offset)
     new.truncations = old.truncations  # for requests that wait for its records, it is the same log
     # Until the renames are synced, a crash can bring the old log back, and with it only what that had flushed.
-    new.flush_state.recovery_point = min(new.recovery_point, old.recovery_point)
+    new.flush_state.lower_recovery_point(old.flushed_offset)
     new.flush_state.unsynced_parents = to.path, old.path.rpartition("/")[0]
     del dirs.moves[key]
     old.abandon()

@@ -38,6 +38,7 @@ class FlushJob:
     __slots__ = (
         "_files",
         "aborted",
+        "covers_only_segments",
         "covers_truncation",
         "directory",
         "done",
@@ -60,6 +61,7 @@ class FlushJob:
         self.token = token
         self.snapshots: list[int] = []
         self.aborted: list[TransactionIndex] = []  # the transaction indexes that the job covers
+        self.covers_only_segments = False  # The job does not advance the recovery point.
         self.covers_truncation = False
         self.done = False
         self.error: OSError | None = None

@@ -23,7 +23,8 @@ class FlushState:
     """Hands the unsynced files of a log to flush jobs, and applies their results.
 
     Attributes:
-        recovery_point: All offsets below this are flushed.
+        recovery_point: All offsets below this are flushed, with the files that are derived from their batches.
+        flushed_offset: No crash loses the records below this offset. It is above the recovery point only on a full disk.
         durable_log_start: No crash brings back the records below this offset.
         ends: The rolls and snapshots that are not flushed yet.
         directory_changed: A file was created, removed or renamed since the last job began.
@@ -40,6 +41,7 @@ class FlushState:
         "directory_changed",
         "durable_log_start",
         "ends",
+        "flushed_offset",
         "is_id_durable",
         "recovery_point",
         "unsynced_parents",
@@ -61,6 +63,7 @@ class FlushState:
         self._truncation = truncation
         self.ends = ends
         self.recovery_point = recovery_point
+        self.flushed_offset = recovery_point
         self.durable_log_start = log_start_offset
         self.directory_changed = directory_changed
         self.is_id_durable = recovery_point > 0 and not directory_changed
@@ -77,20 +80,42 @@ class FlushState:
     def truncate(self, log_start_offset: int, log_end_offset: int) -> None:
         """Lower the durable offsets to those of the truncated log."""
         self.durable_log_start = min(self.durable_log_start, log_start_offset)
-        self.recovery_point = min(self.recovery_point, log_end_offset)
+        self.lower_recovery_point(log_end_offset)
+
+    def lower_recovery_point(self, offset: int) -> None:
+        """Count the records from `offset` on as unflushed."""
+        self.recovery_point = min(self.recovery_point, offset)
+        self.flushed_offset = min(self.flushed_offset, offset)
 
     def create_job(
         self, pool: FilePool, path: str, segments: LogSegments, log_end_offset: int, token: LogToken
     ) -> FlushJob:
         """Return a job for the oldest unflushed segments of the log in `path`. An OSError changes nothing here."""
-        first = first_unflushed(segments.base_offsets, self.recovery_point)
-        stop = first + MAX_SEGMENTS_PER_FLUSH
-        end_offset = segments.base_offsets[stop] if stop < len(segments) else log_end_offset
+        covered, end_offset = next_segments(segments, self.recovery_point, log_end_offset)
         job = FlushJob(pool.files, end_offset, token)
-        job.covers_truncation = self._truncation.is_set and stop >= len(segments)
+        job.covers_truncation = self._truncation.is_set and covered[-1] is segments.active
         job.parents = self.unsynced_parents
         try:
-            self._hand_over(job, pool, path, segments[first:stop])
+            self._hand_over(job, pool, path, covered)
+        except OSError:
+            job.release()
+            raise
+        return job
+
+    def create_segment_job(
+        self, pool: FilePool, path: str, segments: LogSegments, log_end_offset: int, token: LogToken
+    ) -> FlushJob:
+        """Like `create_job`, but write no file. Recovery rebuilds what this job leaves out from the batches."""
+        covered, end_offset = next_segments(segments, self.flushed_offset, log_end_offset)
+        job = FlushJob(pool.files, end_offset, token)
+        job.covers_only_segments = True
+        job.directory = path
+        job.parents = self.unsynced_parents
+        try:
+            for segment in covered:
+                job.pin(segment.handle)
+            if not self.is_id_durable:
+                job.pin_path(pool, f"{path}/{PARTITION_METADATA}")
         except OSError:
             job.release()
             raise
@@ -133,7 +158,9 @@ class FlushState:
         """Apply a successful job."""
         self.unsynced_parents = ()
         if job.token.is_current:  # Otherwise these offsets may hold other records by now.
-            self.recovery_point = max(self.recovery_point, job.end_offset)
+            self.flushed_offset = max(self.flushed_offset, job.end_offset)
+            if not job.covers_only_segments:
+                self.recovery_point = max(self.recovery_point, job.end_offset)
             if job.covers_truncation:
                 self._truncation.clear()
 
@@ -155,6 +182,14 @@ class FlushState:
         unsynced = {*self._snapshots.unsynced, *job.snapshots}
         # Some of the job's snapshots may have been deleted since.
         self._snapshots.unsynced = sorted(unsynced.intersection(self._snapshots.offsets))
+
+
+def next_segments(segments: LogSegments, flushed: int, log_end_offset: int) -> tuple[list[LogSegment], int]:
+    """Return the segments of one job for the records from `flushed` on, and the offset at which they end."""
+    first = first_unflushed(segments.base_offsets, flushed)
+    stop = first + MAX_SEGMENTS_PER_FLUSH
+    end_offset = segments.base_offsets[stop] if stop < len(segments) else log_end_offset
+    return segments[first:stop], end_offset
 
 
 def first_unflushed(base_offsets: Sequence[int], recovery_point: int) -> int:

@@ -1,9 +1,9 @@
 """Writes the markers that end a transaction to each of its partitions.
 
-A decided transaction must complete, so a marker is retried until it is replicated or its topic is deleted. Where
-possible, markers for local partitions are written synchronously, so on a single broker a transaction is complete before
-the producer gets its response. A background task handles the other partitions, and transactions with so many partitions
-that it has to yield in between.
+A decided transaction must complete, so a marker is retried until it is replicated or its topic is deleted. The
+markers of local partitions without followers are appended synchronously, so on a single broker they are in the logs before
+the producer gets its response. A background task waits for their flush. It also handles the other partitions, and
+transactions with so many partitions that it has to yield in between.
 
 That task's shard may be replaced while it waits. The reloaded shard has the same coordinator epoch and writes all
 markers again, so a marker from the old task could arrive late and end the producer's next transaction. The task
@@ -18,7 +18,7 @@ Kafka counterpart: TransactionMarkerChannelManager.
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Collection, Iterable
-from typing import Protocol
+from typing import NamedTuple, Protocol
 
 import trio
 
@@ -52,6 +52,17 @@ class RemoteMarkerWriter(Protocol):
     ) -> Awaitable[PartitionErrors]: ...
 
 
+WaitForCommit = Callable[[], Awaitable[ErrorCode]]
+"""Waits until an appended marker is committed. It may raise ApiError or OSError."""
+
+
+class InlineMarkers(NamedTuple):
+    """What `MarkerWriter.write_inline` has left to do."""
+
+    unflushed: list[tuple[TopicPartition, WaitForCommit]]
+    unwritten: Collection[TopicPartition]
+
+
 def always() -> bool:
     return True
 
@@ -83,28 +94,35 @@ class MarkerWriter:
         self._before_marker = before_marker
         self._turns = turns
 
-    def write_inline(
-        self, marker: TxnMarker, partitions: Collection[TopicPartition]
-    ) -> Collection[TopicPartition]:
-        """Write the markers that need no waiting, and return the remaining partitions."""
+    def write_inline(self, marker: TxnMarker, partitions: Collection[TopicPartition]) -> InlineMarkers:
+        """Append the markers that need no other broker."""
         if len(partitions) > MAX_INLINE_MARKERS:
-            return partitions
+            return InlineMarkers([], partitions)
         self._before_marker(marker.producer.id)
-        return [each for each in partitions if not self._try_write_inline(marker, each)]
 
-    def _try_write_inline(self, marker: TxnMarker, partition: TopicPartition) -> bool:
-        topic, index = partition
-        try:
-            local = self._partition(topic, index)
-            if local.followers is not None or local.flush_messages:
-                return False
-            if topic == OFFSETS_TOPIC:
-                pending = self._groups.shard_at(index).post(to_group_command(marker))
-                return pending.is_done and pending.result is ErrorCode.NONE
-            local.append_marker(marker.end, *marker.producer, marker.raises_epoch)
-        except (ApiError, OSError):
-            return False
-        return True
+        unflushed = []
+        unwritten = []
+        for each in partitions:
+            try:
+                if self._partition(*each).followers is not None:
+                    unwritten.append(each)
+                elif (wait := self._append(marker, each)) is not None:
+                    unflushed.append((each, wait))
+            except (ApiError, OSError):
+                unwritten.append(each)
+        return InlineMarkers(unflushed, unwritten)
+
+    async def wait_flushed(self, marker: TxnMarker, inline: InlineMarkers) -> list[TopicPartition]:
+        """Wait for the markers that `write_inline` has appended, and return the partitions that still need one."""
+        remaining = list(inline.unwritten)
+        for partition, wait in inline.unflushed:
+            try:
+                code = await wait()
+            except (ApiError, OSError) as error:
+                code = error_code_of(error)
+            if not is_marker_done(partition, code, marker):
+                remaining.append(partition)
+        return remaining
 
     async def write(
         self, marker: TxnMarker, partitions: Iterable[TopicPartition], is_current: Callable[[], bool]
@@ -162,7 +180,7 @@ class MarkerWriter:
         Stop writing if `is_current` returns False after a pause.
         """
         codes: PartitionErrors = {}
-        waiting: list[tuple[TopicPartition, Callable[[], Awaitable[ErrorCode]]]] = []
+        waiting: list[tuple[TopicPartition, WaitForCommit]] = []
         for number, each in enumerate(partitions):
             if not number % MARKERS_PER_YIELD:
                 await self._turns.yield_if_due()
@@ -170,7 +188,11 @@ class MarkerWriter:
                     break
                 self._before_marker(marker.producer.id)  # New verifications may have begun during the pause.
             try:
-                waiting.append((each, self._append(marker, each)))
+                wait = self._append(marker, each)
+                if wait is None:
+                    codes[each] = ErrorCode.NONE
+                else:
+                    waiting.append((each, wait))
             except (ApiError, OSError) as error:
                 codes[each] = error_code_of(error)
         for number, (each, replicated) in enumerate(waiting):
@@ -182,11 +204,13 @@ class MarkerWriter:
                 codes[each] = error_code_of(error)
         return codes
 
-    def _append(self, marker: TxnMarker, partition: TopicPartition) -> Callable[[], Awaitable[ErrorCode]]:
-        """Append one marker, and return a function that waits for its replication. Both may raise ApiError or OSError."""
+    def _append(self, marker: TxnMarker, partition: TopicPartition) -> WaitForCommit | None:
+        """Append one marker, or raise ApiError or OSError. Return None if it is committed already."""
         topic, index = partition
         if topic == OFFSETS_TOPIC:
             pending = self._groups.shard_at(index).post(to_group_command(marker))
+            if pending.is_done and pending.result is ErrorCode.NONE:
+                return None
 
             async def wait_for_coordinator() -> ErrorCode:
                 code: ErrorCode = pending.result if pending.is_done else await pending.wait()
@@ -196,6 +220,8 @@ class MarkerWriter:
         local = self._partition(topic, index)
         end_offset = local.append_marker(marker.end, *marker.producer, marker.raises_epoch)
         truncations = local.log.truncations
+        if local.is_committed(end_offset, truncations):
+            return None
 
         async def replicated() -> ErrorCode:
             await local.wait_high_watermark(end_offset, truncations)

@@ -16,6 +16,7 @@ Result = TypeVar("Result")
 # How long a request waits for a loading shard before it gets COORDINATOR_LOAD_IN_PROGRESS. Most logs load faster, and
 # some clients do not retry, such as librdkafka's admin client.
 LOAD_TIMEOUT_S = 2.0
+MARKER_FLUSH_TIMEOUT_S = 1.0  # After that, the request gets CONCURRENT_TRANSACTIONS.
 
 
 class PendingResult(Generic[Result]):
@@ -84,9 +85,25 @@ class PendingLoad(Generic[Result]):
 
     async def wait(self) -> Result:
         """Wait for the shard and then for the result. Raise COORDINATOR_LOAD_IN_PROGRESS if loading takes too long."""
-        with trio.move_on_after(LOAD_TIMEOUT_S):
-            await self._shard.loading_ended.wait()
+        if self._shard.is_loading:
+            with trio.move_on_after(LOAD_TIMEOUT_S):
+                await self._shard.loading_ended.wait()
         if self._shard.is_loading:
             raise ApiError(ErrorCode.COORDINATOR_LOAD_IN_PROGRESS, f"{self._shard.name} is being loaded")
         pending = self._shard.post(self._command)
         return pending.result if pending.is_done else await pending.wait()
+
+
+class PendingFlush(PendingLoad[Result]):
+    """The result of a request that first waits until `flushed` is set, or for MARKER_FLUSH_TIMEOUT_S."""
+
+    __slots__ = ("_flushed",)
+
+    def __init__(self, shard: LoadingShard, command: CommandWithResult[Result], flushed: trio.Event) -> None:
+        super().__init__(shard, command)
+        self._flushed = flushed
+
+    async def wait(self) -> Result:
+        with trio.move_on_after(MARKER_FLUSH_TIMEOUT_S):
+            await self._flushed.wait()
+        return await super().wait()

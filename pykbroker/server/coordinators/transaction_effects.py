@@ -2,6 +2,10 @@
 
 Each result returns to the shard as a command. A closed shard drops it, and the next coordinator of the partition starts
 the work again.
+
+A producer begins its next transaction as soon as it has the response to EndTxn, and backs off for 20 ms or more after
+CONCURRENT_TRANSACTIONS. That would be most of a transaction's time on a single broker. So while the markers lack only their
+flush, the requests for their transactional ID wait for it (`marker_flushes`).
 """
 
 from __future__ import annotations
@@ -22,7 +26,7 @@ from pykbroker.core.transactions.fencing import TxnMarker
 from pykbroker.core.transactions.records import Record
 from pykbroker.errors import ApiError
 from pykbroker.partition_ids import TopicPartition
-from pykbroker.server.coordinators.markers import MarkerWriter
+from pykbroker.server.coordinators.markers import InlineMarkers, MarkerWriter
 from pykbroker.server.coordinators.shard import Shard, ShardState
 from wire.records.markers import EndMarker
 
@@ -51,6 +55,7 @@ class TransactionEffects:
         nursery: trio.Nursery,
         before_markers: BeforeMarkers | None,
     ) -> None:
+        self.marker_flushes: dict[str, trio.Event] = {}  # By transactional ID.
         self._before_markers = before_markers
         self._markers = markers
         self._producer_ids = producer_ids
@@ -76,10 +81,35 @@ class TransactionEffects:
         marker = TxnMarker(producer, EndMarker(committed, shard.epoch), client_version)
         if self._before_markers is not None and (event := self._before_markers(effect)) is not None:
             self._nursery.start_soon(self._write_markers_after, event, shard, effect, marker)
-        elif remaining := self._markers.write_inline(marker, partitions):
-            self._nursery.start_soon(self._write_markers, shard, effect, marker, remaining)
-        else:
+            return
+
+        inline = self._markers.write_inline(marker, partitions)
+        if not (inline.unflushed or inline.unwritten):
             shard.send(MarkersWritten(transactional_id, producer))
+            return
+        flushed = trio.Event()
+        if not inline.unwritten:
+            self.marker_flushes[transactional_id] = flushed
+        self._nursery.start_soon(self._finish_markers, shard, effect, marker, inline, flushed)
+
+    async def _finish_markers(
+        self,
+        shard: TransactionShard,
+        effect: SendMarkers,
+        marker: TxnMarker,
+        inline: InlineMarkers,
+        flushed: trio.Event,
+    ) -> None:
+        remaining = await self._markers.wait_flushed(marker, inline)
+
+        # The waiting requests run only after this task's next await, and so after MarkersWritten.
+        flushed.set()
+        if self.marker_flushes.get(effect.transactional_id) is flushed:
+            del self.marker_flushes[effect.transactional_id]
+        if remaining:
+            await self._write_markers(shard, effect, marker, remaining)
+        else:
+            shard.send(MarkersWritten(effect.transactional_id, effect.producer))
 
     async def _write_markers_after(
         self, event: trio.Event, shard: TransactionShard, effect: SendMarkers, marker: TxnMarker

@@ -13,6 +13,8 @@ from contextlib import AbstractContextManager
 from functools import cached_property
 from typing import TYPE_CHECKING
 
+import trio
+
 from pykbroker.core.cluster.image import NO_LEADER, ClusterImage
 from pykbroker.core.cluster.topics import TRANSACTION_STATE_TOPIC
 from pykbroker.core.transactions.commands import (
@@ -30,6 +32,7 @@ from pykbroker.partition_ids import TopicPartition
 from pykbroker.server.coordinators.coordinator import Coordinator
 from pykbroker.server.coordinators.groups import GroupCoordinator
 from pykbroker.server.coordinators.markers import MarkerWriter
+from pykbroker.server.coordinators.pending_results import MARKER_FLUSH_TIMEOUT_S, PendingFlush, Result
 from pykbroker.server.coordinators.remote_transactions import RemoteTransactions
 from pykbroker.server.coordinators.transaction_effects import BeforeMarkers, ProducerIds, TransactionEffects
 from pykbroker.server.coordinators.transaction_verification import (
@@ -42,6 +45,7 @@ from wire.errors import ErrorCode
 
 if TYPE_CHECKING:
     from pykbroker.config.broker import BrokerConfig
+    from pykbroker.core.coordinator_machine import CommandWithResult
     from pykbroker.server.coordinators.pending_results import PendingLoad, PendingResult
     from pykbroker.server.partitions.partition import Partition
     from pykbroker.server.peers.peer import Peer
@@ -112,8 +116,19 @@ class TransactionCoordinator(Coordinator[TransactionCommand, Record]):
             self.turns,
         )
 
-    def write_completions(self) -> None:
+    def post(
+        self, key: str, command: CommandWithResult[Result]
+    ) -> PendingResult[Result] | PendingLoad[Result]:
+        """Like `Coordinator.post`, but first wait for the flush of the last transaction's markers."""
+        shard = self.shard_for(key)
+        flushed = self._effects.marker_flushes.get(key)
+        return shard.post(command) if flushed is None else PendingFlush(shard, command, flushed)
+
+    async def write_completions(self) -> None:
         """Write the deferred completion records at shutdown, so that the next coordinator need not resend markers."""
+        with trio.move_on_after(MARKER_FLUSH_TIMEOUT_S):
+            for flushed in list(self._effects.marker_flushes.values()):
+                await flushed.wait()
         for shard in tuple(self._shards.values()):
             shard.send(WriteCompletions())
 

@@ -16,7 +16,9 @@ processes anything while
 
 Invariants:
 
-1. At most one request is in progress, so responses leave strictly in the order of the requests, as the protocol demands.
+1. Responses leave strictly in the order of the requests, as the protocol demands. At most one request is in progress,
+   apart from a limited number of earlier Produce requests that wait for a flush (pipelining.py). Only a Produce request
+   starts after those, and its response, like the end of the connection, waits for theirs.
 2. Nothing is processed while a response is unsent. A peer that sends without reading can therefore tie up only one read and
    the responses to it, up to about SEND_ABOVE bytes.
 3. Events are edge-triggered, so one that arrives while the connection is muted is remembered (`FrameReceiver.is_readable`),
@@ -52,6 +54,7 @@ from pykbroker.machine.transport import Buffer, Part, Transport, is_disconnect
 from pykbroker.program_log import get_logger
 from pykbroker.server.net.frame_receiver import FrameReceiver, unpack_length
 from pykbroker.server.net.memory_budget import FREE_BYTES, MemoryAccount, MemoryBudget
+from pykbroker.server.net.pipelining import PipelinedRequests, may_start_behind_others
 from pykbroker.server.net.response_queue import SEND_ABOVE, ResponseQueue
 from wire.errors import FrameError
 from wire.framing import LENGTH_BYTES, check_length
@@ -76,7 +79,7 @@ ServeResult = ResponseFrame | Awaitable[ResponseFrame | None] | Delayed | None
 class RequestState(Enum):
     """The state of a connection's current request.
 
-    IDLE -> SERVING -> IDLE                           The service responds at once.
+    IDLE -> SERVING -> IDLE                           The service responds at once, or calls `pipeline_request`.
     IDLE -> SERVING -> WAITING -> IDLE                `complete` ends the wait.
     IDLE -> SERVING -> (WAITING ->) PARKED -> IDLE    `release_request` comes before `complete`.
     """
@@ -134,6 +137,7 @@ class Connection:
         "_on_end",
         "_on_evict",
         "_on_sasl_step",
+        "_pipelined",
         "_receiver",
         "_responses",
         "_sends_files",
@@ -212,6 +216,7 @@ class Connection:
         self.memory = MemoryAccount(self, budget, clock)
         self._receiver = FrameReceiver(transport, self.memory)
         self._responses = ResponseQueue(transport, self.memory)
+        self._pipelined: PipelinedRequests | None = None  # None while there are none
         self._state = IDLE
         self._kept_bytes: int | None = None  # set by `release_buffer` for the waiting request
         self._on_end: Callable[[], None] | None = None
@@ -219,7 +224,7 @@ class Connection:
     @property
     def waiting(self) -> bool:
         """Whether a request is waiting for its response, or for the end of its throttle time."""
-        return self._state is WAITING or self._state is PARKED
+        return self._state is WAITING or self._state is PARKED or self._pipelined is not None
 
     @property
     def _is_processing(self) -> bool:
@@ -227,9 +232,9 @@ class Connection:
         return self._state is SERVING or self._state is WAITING
 
     @property
-    def _outgoing_bytes(self) -> int:
-        """The unsent bytes, for fault injection, which writes to the transport itself."""
-        return self._responses.size
+    def owes_responses(self) -> bool:
+        """Whether earlier responses have yet to be sent. Fault injection writes to the transport itself, after those."""
+        return self._responses.size > 0 or self._pipelined is not None
 
     @property
     def incomplete_frame_bytes(self) -> int:
@@ -316,7 +321,7 @@ class Connection:
 
     def release_request(self) -> None:
         """Stop charging the waiting request, because it waits for other clients, whose requests may need the memory."""
-        self._state = PARKED if self.waiting else IDLE
+        self._state = PARKED if self._state in (WAITING, PARKED) else IDLE
         self.memory.release_request()
 
     def release_buffer(self, kept_bytes: int) -> None:
@@ -329,6 +334,29 @@ class Connection:
         is_waiting = self._state is WAITING or self._state is PARKED
         if is_waiting and self._receiver.unprocessed is None:
             self._receiver.release_waiting(kept_bytes)
+
+    def pipeline_request(self) -> bool:
+        """Let the next Produce request start before this one has its response, and return True, unless a limit forbids it.
+
+        The service calls this in `serve`, after `release_buffer`. On True, it returns None and later calls `send_pipelined`.
+        """
+        pipelined = self._pipelined or PipelinedRequests(self.memory.budget)
+        if self._kept_bytes is None or self.closed or not pipelined.try_add(self._kept_bytes):
+            return False
+        self._pipelined = pipelined
+        self._kept_bytes = None
+        return True
+
+    def send_pipelined(self, frames: ResponseFrame | None, remaining_count: int) -> None:
+        """Send the responses of the oldest pipelined requests, after which `remaining_count` are still owed."""
+        self._forget_pipelined(remaining_count)
+        self.reply(frames)
+
+    def _forget_pipelined(self, remaining_count: int) -> None:
+        if self._pipelined is not None:
+            self._pipelined.keep_newest(remaining_count)
+            if not remaining_count:
+                self._pipelined = None
 
     @property
     def is_waiting_for_peer(self) -> bool:
@@ -364,6 +392,7 @@ class Connection:
         self.closed = True
         self._receiver.clear()
         self._responses.clear()
+        self._forget_pipelined(0)
         self.memory.release_all()
         try:
             with closing(self.transport):
@@ -389,6 +418,22 @@ class Connection:
         self._record_peer_close()
         self.close()
 
+    def _close_at_eof(self) -> None:
+        self._record_peer_close()
+        self._close_after_pipelined(None)
+
+    def _close_after_pipelined(self, reason: str | None) -> None:
+        """Close the connection when the pipelined requests have their responses, which a retry would duplicate."""
+        if self._pipelined is None:
+            self.close(reason)
+        else:
+            self._state = WAITING
+            self.spawn(self._wait_and_close, self._pipelined, reason)
+
+    async def _wait_and_close(self, pipelined: PipelinedRequests, reason: str | None) -> None:
+        await pipelined.wait_until_empty()
+        self.close(reason)
+
     def _proceed(self, only_send: bool = False) -> bool:
         """Call `_pump`, and turn any failure into the close of this connection alone."""
         if self.closed:
@@ -396,7 +441,7 @@ class Connection:
         try:
             return self._pump(only_send)
         except ProtocolError as error:
-            self.close(str(error))
+            self._close_after_pipelined(str(error))
         except OSError as error:
             self._close_failed(error)
         except Exception:
@@ -453,11 +498,11 @@ class Connection:
                 self._process(data, at, size, deadline_ms)
             elif receiver.incomplete is not None:
                 if not receiver.receive_frame():
-                    self._close_after_peer()
+                    self._close_at_eof()
             elif received := receiver.receive(self.ended):
                 self._process(received, 0, len(received), deadline_ms)
             elif received is not None:  # EOF
-                self._close_after_peer()
+                self._close_at_eof()
 
         # What the kernel has not accepted counts against the broker's memory for responses.
         if (responses.size or memory.response_bytes) and not (self.closed or memory.is_queued):
@@ -473,6 +518,11 @@ class Connection:
         try:
             while True:
                 start = at + LENGTH_BYTES
+                if self._pipelined is not None and not may_start_behind_others(data, at, size):
+                    # Wait as a request without a response would, which continues after the pipelined ones.
+                    self._state = SERVING
+                    self._begin_wait(as_coroutine(None), data, start, size)
+                    break
                 if start > size:
                     self._receiver.keep_incomplete(data, at)
                     at = size
@@ -493,6 +543,8 @@ class Connection:
                 self._state = SERVING
                 result = self.service.serve(self, data, start, end)
                 at = end
+                if type(result) is list and self._pipelined is not None:
+                    result = as_coroutine(result)
                 if type(result) is list:
                     self._state = IDLE
                     parts += result
@@ -503,15 +555,7 @@ class Connection:
                 elif result is None:
                     self._state = IDLE
                 else:
-                    # The request waits, which mutes the connection.
-                    if self._state is SERVING:
-                        self._state = WAITING
-                        if size > FREE_BYTES and not self.closed:
-                            self._receiver.charge_waiting(data, start)
-                    else:  # The service has called `release_request`.
-                        self._state = PARKED
-                    if result is not DELAYED:
-                        self.spawn(self.await_response, result)
+                    self._begin_wait(result, data, start, size)  # type: ignore[arg-type]  # It is no list.
                     break
 
                 if at == size or self._now_ms() > deadline_ms:
@@ -532,10 +576,25 @@ class Connection:
         if self._kept_bytes is not None:  # The service released the buffer before its request began to wait.
             self.release_buffer(self._kept_bytes)
 
+    def _begin_wait(
+        self, result: Awaitable[ResponseFrame | None] | Delayed, data: Buffer, start: int, size: int
+    ) -> None:
+        """Mute the connection, because the request at `data[start]` waits."""
+        if self._state is SERVING:
+            self._state = WAITING
+            if size > FREE_BYTES and not self.closed:
+                self._receiver.charge_waiting(data, start)
+        else:  # The service has called `release_request`.
+            self._state = PARKED
+        if result is not DELAYED:
+            self.spawn(self.await_response, result)
+
     async def await_response(self, waiting: Awaitable[ResponseFrame | None]) -> None:
         """Wait for a request's response, send it, and unmute the connection. An error closes only this connection."""
         try:
             frame = await waiting
+            if self._pipelined is not None:
+                await self._pipelined.wait_until_empty()
             if self.pause is not None:
                 self.release_request()
                 pause = self.pause
@@ -548,13 +607,13 @@ class Connection:
                 await pause(self)
             self.complete(frame, is_own_turn=True)
         except ProtocolError as error:
-            self.close(str(error))
+            self._close_after_pipelined(str(error))
         except Exception:
             self.close_after_bug()
 
     def complete(self, frame: ResponseFrame | None, *, is_own_turn: bool = False) -> None:
         """Send the response of the waiting request, and unmute the connection. `is_own_turn` is as in `reply`."""
-        if self.pause is not None:
+        if self.pause is not None or self._pipelined is not None:
             self.spawn(self.await_response, as_coroutine(frame))
             return
         self._receiver.release_waiting()
@@ -594,5 +653,5 @@ class Connection:
 
 
 async def as_coroutine(frame: ResponseFrame | None) -> ResponseFrame | None:
-    """Make a ready response a waiting one, because a connection pauses only after those."""
+    """Make a ready response a waiting one, because only those can precede a pause or follow pipelined requests."""
     return frame

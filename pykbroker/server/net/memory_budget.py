@@ -99,6 +99,7 @@ class MemoryBudget:
         min_requests_bytes = min(MIN_REQUESTS_BYTES, size * (1 - PRODUCE_SHARE))
         self.requests = MemoryPool(f"requests {name}", max(size * REQUESTS_SHARE, min_requests_bytes), clock)
         self.responses = MemoryPool(f"responses {name}", size * RESPONSES_SHARE, clock)
+        self.pipelined_bytes = 0  # See pipelining.py.
         self._spare: list[bytearray] = []
 
     @property

@@ -16,16 +16,18 @@ Invariants:
 1. `log_start_offset <= last_stable_offset <= high_watermark <= log_end_offset`. Followers read up to the log end offset,
    consumers up to the high watermark, and `read_committed` consumers up to the last stable offset.
 2. A record is committed when it is below the high watermark. The high watermark of an only replica is its log end offset.
-   With followers, in_sync_replicas.py derives it from their fetches, and it stands still below `min.insync.replicas`. If
-   `flush.messages` requires a flush, the leader's own copy counts only after that flush.
+   With followers, in_sync_replicas.py derives it from their fetches, and it stands still below `min.insync.replicas`.
+   While a flush is *required*, the leader's own copy counts only as far as it is flushed. By default, that is while the
+   ISR is the leader alone, so a committed record is on a second broker or on the disk. An explicit `flush.messages`
+   replaces this rule, and requires a flush when that many records are unflushed. The flush begins at once (log_flusher.py).
 3. A produce request with `acks=all` is acknowledged only when its records are committed. The same holds for `acks=1` while
    the leadership is in doubt, because another leader may be overwriting these offsets. Otherwise `acks=1` waits only
-   for a flush that `flush.messages` requires.
+   for a flush that an explicit `flush.messages` requires.
 4. A wait for an offset fails if the log was truncated meanwhile, because that offset may now hold another record. It
    survives a new leader epoch of this broker.
 5. Losing the leadership or the log wakes every waiter, so that its client can look for the new leader at once.
 6. Nothing is appended to a truncated log until the truncation is flushed (log/flushing/truncation_marker.py). Otherwise a
-   power cut could mix old and new records. The fetcher starts that flush, or upkeep.py if the role changes first.
+   power cut could mix old and new records. That flush is due whatever the role.
 
 Example: broker 1 leads with the ISR [1, 2, 3], and all logs end at the high watermark 100. A producer sends 10 records with
 `acks=all`. The append wakes the fetches of both followers, and no consumer. Broker 2 then fetches from 110, which changes
@@ -38,7 +40,7 @@ nothing, because broker 3 is still at 100. Now one of three things happens:
   100.
 
 `Partition` declares all state of a replica, and only its methods assign its fields. Its parts are `PartitionWaiters`,
-`LogFlusher` and `DiskFaults`. The functions in follower_tracking.py, offset_lookups.py, record_deletion.py and
+`FlushStatus` and `DiskFaults`. The functions in follower_tracking.py, offset_lookups.py, record_deletion.py and
 replication/truncation.py operate on it.
 
 Kafka counterparts: Partition, DelayedProduce.
@@ -47,6 +49,7 @@ Kafka counterparts: Partition, DelayedProduce.
 from __future__ import annotations
 
 from collections.abc import Callable
+from copy import copy
 from functools import partial
 
 import trio
@@ -68,7 +71,7 @@ from pykbroker.machine.clock import Clock
 from pykbroker.machine.threads import Threads
 from pykbroker.program_log import get_logger
 from pykbroker.server.partitions.disk_faults import DiskFaults
-from pykbroker.server.partitions.log_flusher import LogFlusher
+from pykbroker.server.partitions.log_flusher import FlushStatus
 from pykbroker.server.partitions.partition_reads import (
     READ_ALL,
     READ_COMMITTED,
@@ -99,9 +102,9 @@ class Partition:
         "__weakref__", "topic", "topic_id", "index", "is_internal", "log", "closed", "is_offline",
         "role", "is_leader", "in_doubt", "leader", "leader_epoch", "replicas", "isr", "followers", "high_watermark",
         "epoch_start_offset", "_uncommitted_bytes",
-        "settings", "flush_messages", "is_leader_throttled", "is_follower_throttled",
+        "settings", "flush_messages", "_flush_threshold", "is_leader_throttled", "is_follower_throttled",
         "min_isr", "is_under_min_isr", "_logged_isr",
-        "waiters", "faults", "flusher", "broker_id", "clock", "_threads", "options", "_rejected_batches",
+        "waiters", "faults", "flush_status", "broker_id", "clock", "_threads", "options", "_rejected_batches",
     )  # fmt: skip
 
     def __init__(
@@ -139,7 +142,8 @@ class Partition:
 
         # `update_settings` derives these from the topic's settings.
         self.settings = settings
-        self.flush_messages = 0  # 0 means that no number of records forces a flush.
+        self.flush_messages = 0  # An explicit flush.messages that can be reached, or 0.
+        self._flush_threshold = 0  # This many unflushed records require a flush. 0 means that none do.
         self.is_leader_throttled = False
         self.is_follower_throttled = False
         self.min_isr = 1
@@ -148,7 +152,7 @@ class Partition:
 
         self.waiters = PartitionWaiters()
         self.faults = DiskFaults(topic, index)
-        self.flusher = LogFlusher(self.waiters, self.faults, clock, threads, options.flush_permits)
+        self.flush_status = FlushStatus(clock.monotonic_ms())
         self.broker_id = broker_id
         self.clock = clock
         self._threads = threads
@@ -163,11 +167,10 @@ class Partition:
         return f"<Partition {self} epoch {self.leader_epoch} high watermark {self.high_watermark}>"
 
     def update_settings(self, settings: TopicSettings) -> None:
-        if settings.flush_messages != self.settings.flush_messages:
-            self.waiters.wake_all()  # A waiting Produce request may now have to start a flush.
+        self.waiters.unpark()  # A waiting Produce request may need another flush or ISR now.
         self.settings = settings
-        self.flush_messages = 0 if settings.flush_messages == NEVER else settings.flush_messages
         self._update_min_isr()
+        self._update_flush_threshold()
 
         replica = self.index, self.broker_id
         self.is_leader_throttled = is_throttled_replica(
@@ -188,6 +191,8 @@ class Partition:
         self.log = log
         if self.is_leader:
             self._assign_epoch()
+        self.on_flush_ended()  # The new log may be flushed further, or not as far.
+        self._request_due_flush()
 
     def set_offline(self, is_offline: bool) -> None:
         self.is_offline = is_offline
@@ -277,6 +282,7 @@ class Partition:
         self.isr = image.isr
         self.replicas = image.replicas
         self._update_min_isr()
+        self._update_flush_threshold()
 
     def _keeps_leading(self, leader_epoch: int) -> bool:
         """Return whether no other replica can have led before this epoch, so that the high watermark is the latest."""
@@ -422,7 +428,7 @@ class Partition:
         if not self.is_leader:
             return False
         before = self.high_watermark
-        limit = self.log.recovery_point if self.needs_flush else self.log.log_end_offset
+        limit = self.log.flushed_offset if self.needs_flush else self.log.log_end_offset
         followers = self.followers
         if followers is not None:
             leader_limit = limit
@@ -447,7 +453,7 @@ class Partition:
         """
         waiters = self.waiters
         byte_count = self._uncommitted_bytes
-        read_uncommitted, read_committed, read_all = waiters.fetches
+        read_uncommitted, read_committed, read_all, _ = waiters.fetches
         if self.is_leader and self.high_watermark == self.log.log_end_offset:
             self._uncommitted_bytes = 0
 
@@ -488,10 +494,7 @@ class Partition:
         if truncations is None:
             truncations = self.log.truncations
         while not self.is_committed(offset, truncations):
-            if self.needs_flush and not self.flusher.is_flushing:
-                await self.flush()
-            else:
-                await self.waiters.park()
+            await self.waiters.park()
 
     def is_committed(self, offset: int, truncations: int) -> bool:
         """Return whether `wait_high_watermark` would return now, or raise its error."""
@@ -499,7 +502,10 @@ class Partition:
             raise self._not_leader_error()
         if self.is_under_min_isr:  # The high watermark cannot advance until more replicas are in sync.
             raise ApiError(ErrorCode.NOT_ENOUGH_REPLICAS_AFTER_APPEND)
-        return self.high_watermark >= offset
+        if self.high_watermark >= offset:
+            return True
+        self._check_flush_error(offset)
+        return False
 
     def delays_acks(self) -> bool:
         """Return whether `acks=1` has to wait for more than the append."""
@@ -507,41 +513,68 @@ class Partition:
             self.doubt_leadership()  # After a pause of the whole process, no task has noticed the expiry yet.
         return self.in_doubt or (self.flush_messages > 0 and self.needs_flush)
 
-    async def wait_leadership_confirmed(self, offset: int, truncations: int) -> None:
-        """Wait until the doubt has ended or all records before `offset` are committed."""
-        while self.high_watermark < offset:
-            if not self.is_leader or self.log.truncations != truncations:
-                raise self._not_leader_error()
-            if not self.in_doubt:
-                return
-            await self.waiters.park()
+    def is_stored(self, offset: int, truncations: int) -> bool:
+        """Return whether the records before `offset` may be acknowledged with `acks=1` (invariant 3)."""
+        if self.high_watermark >= offset:
+            return True
+        if not self.is_leader or self.log.truncations != truncations:
+            raise self._not_leader_error()
+        return not (self.flush_messages and self.awaits_flush(offset)) and not self.in_doubt
+
+    def awaits_flush(self, offset: int) -> bool:
+        """Return whether a required flush has yet to cover the records before `offset`."""
+        self._check_flush_error(offset)
+        return self.needs_flush and self.log.flushed_offset < offset
+
+    def _check_flush_error(self, offset: int) -> None:
+        status = self.flush_status
+        if status.error is None or not self.needs_flush:
+            return
+        if self.log.flushed_offset < offset <= status.failed_end_offset:
+            raise copy(status.error)
 
     async def wait_flushed(self, offset: int) -> None:
-        """Wait until `flush.messages` requires no further flush of the records before `offset`."""
-        while self.needs_flush and self.log.recovery_point < offset:
-            if self.closed:
-                raise self._not_leader_error()
-            if self.flusher.is_flushing:
-                await self.waiters.park()
-            else:
-                await self.flush()
+        """Wait until this replica no longer leads, or no required flush hides the records before `offset`."""
+        while self.is_leader and self.awaits_flush(offset):
+            await self.waiters.park()
+
+    # Flushing.
+
+    def _update_flush_threshold(self) -> None:
+        """Apply invariant 2 to the current settings and ISR, and begin a flush that they require."""
+        configured = self.settings.flush_messages
+        self.flush_messages = 0 if configured is None or configured == NEVER else configured
+        is_alone = self.isr == (self.broker_id,)
+        if configured is None and is_alone and not self.options.is_temporary:
+            self._flush_threshold = 1
+        else:
+            self._flush_threshold = self.flush_messages
+        self._request_due_flush()
+
+    def _request_due_flush(self) -> None:
+        if self.is_flush_due:
+            self.options.flusher.request(self)
 
     @property
     def needs_flush(self) -> bool:
-        """Whether `flush.messages` requires a flush before the log's tail counts."""
+        """Whether a flush is required before the log's tail counts."""
         log = self.log
-        return bool(self.flush_messages) and log.log_end_offset - log.recovery_point >= self.flush_messages
+        return 0 < self._flush_threshold <= log.log_end_offset - log.flush_state.flushed_offset
 
     @property
     def is_flush_due(self) -> bool:
-        """Whether `flush.messages` or a truncation requires a flush."""
+        """Whether the records or a truncation require a flush."""
         return self.needs_flush or self.log.unflushed_truncation.is_set
 
     async def flush(self) -> None:
-        try:
-            await self.flusher.flush(lambda: self.log)
-        finally:  # A flush that fails may have made a part of the log durable.
-            self.recheck_high_watermark()
+        """See `LogFlusher.flush`."""
+        await self.options.flusher.flush(self)
+
+    def on_flush_ended(self) -> None:
+        if self.advance_high_watermark():
+            self.wake_committed()
+        else:
+            self.waiters.unpark()
 
     async def run_in_thread(self, work: Callable[[], None]) -> None:
         """Run blocking work on the log's files. It starts even if the caller is cancelled, so that it can close them."""
@@ -596,6 +629,8 @@ class Partition:
 
         last_offset = appended.last_offset
         if last_offset >= self.high_watermark:
+            if appended.duplicate and self.flush_status.error is not None:
+                self.options.flusher.retry(self)
             self._after_append(last_offset + 1, appended.size)
         return appended
 
@@ -606,7 +641,12 @@ class Partition:
     def _after_append(self, log_end_offset: int, byte_count: int) -> None:
         """Advance the high watermark and notify the waiters after the log has grown by `byte_count`."""
         waiters = self.waiters
-        read_uncommitted, read_committed, read_all = waiters.fetches
+        read_uncommitted, read_committed, read_all, _ = waiters.fetches
+
+        threshold = self._flush_threshold
+        needs_flush = threshold and log_end_offset - self.log.flush_state.flushed_offset >= threshold
+        if needs_flush:
+            self.options.flusher.request(self)
 
         # With followers, only they may read the new records yet.
         if self.followers is not None:
@@ -617,9 +657,9 @@ class Partition:
             self.recheck_high_watermark()
             return
 
-        if self.flush_messages and log_end_offset - self.log.recovery_point >= self.flush_messages:
+        if needs_flush:
             self._uncommitted_bytes += byte_count
-            return  # The task that waits for the records flushes them.
+            return
 
         # An only replica commits the records at once.
         self.set_high_watermark(log_end_offset)

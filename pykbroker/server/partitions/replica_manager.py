@@ -56,6 +56,7 @@ from pykbroker.program_log import RepetitionCounter, get_logger
 from pykbroker.server.partitions.checkpointer import Checkpointer
 from pykbroker.server.partitions.cold_reads import ColdDataLoader
 from pykbroker.server.partitions.damaged_replicas import DamagedReplicas
+from pykbroker.server.partitions.log_flusher import LogFlusher
 from pykbroker.server.partitions.offset_lookups import TimestampSearcher
 from pykbroker.server.partitions.partition import Partition
 from pykbroker.server.partitions.partition_settings import PartitionSettings
@@ -94,10 +95,12 @@ class ReplicaManager:
         image: Callable[[], ClusterImage],
         session_may_have_expired: Callable[[], bool] = lambda: False,
         new_partition: Callable[..., Partition] = Partition,  # Metrics pass a subclass.
+        is_temporary: bool = False,
     ) -> None:
         self.logs = ReplicaLogs(log_dirs, broker_id, clock)
         self.settings = PartitionSettings(config, lambda topic: self._topics.get(topic, {}).values())
         self.checkpointer = Checkpointer(log_dirs, threads, self.on_disk_error)
+        self.flusher = LogFlusher(clock, threads, log_dirs.pool.max_flushes)
         self._log_dirs = log_dirs
         self._clock = clock
         self._threads = threads
@@ -131,11 +134,12 @@ class ReplicaManager:
             rejected_batches=RejectedBatches(),
             session_may_have_expired=session_may_have_expired,
             follower_timeout_ms=FOLLOWER_TIMEOUT_MARGIN_MS + 2 * config.integer("replica.fetch.wait.max.ms"),
-            flush_permits=trio.Semaphore(log_dirs.pool.max_flushes),
+            flusher=self.flusher,
             check_isr=lambda topic, index: self.check_isr(self._topics[topic][index]),
             damaged=self.damaged,
             cold_data=ColdDataLoader(config.integer("zookeeper.session.timeout.ms")),
             caps_min_isr=config.behavior.caps_min_isr,
+            is_temporary=is_temporary,
         )
         self.throttles = Throttles()
         self._set_throttle_rates(config)
@@ -318,8 +322,6 @@ class ReplicaManager:
         if hosted is not None:
             self._apply_state(hosted, command.partition)
             self._update_fetcher(hosted)
-            if hosted.is_flush_due:
-                self.settings.flush_times_changed.set()
         elif self._can_defer(command):
             self._deferred.setdefault(name, {})[index] = command
         else:
@@ -418,7 +420,7 @@ class ReplicaManager:
         if self.failed_log_dirs is not None:
             self.failed_log_dirs.on_partition_opened(partition)
         self._update_fetcher(partition)
-        if partition.is_flush_due or settings.flush_ms != NEVER:
+        if settings.flush_ms != NEVER:
             self.settings.flush_times_changed.set()
 
     def _record_failure(self, command: HostReplica, error: OSError) -> None:

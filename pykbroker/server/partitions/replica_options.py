@@ -5,11 +5,10 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import NamedTuple
 
-import trio
-
 from pykbroker.core.replication.rejected_batches import RejectedBatches
 from pykbroker.server.partitions.cold_reads import ColdDataLoader
 from pykbroker.server.partitions.damaged_replicas import DamagedReplicas
+from pykbroker.server.partitions.log_flusher import LogFlusher
 
 
 class ReplicaOptions(NamedTuple):
@@ -19,8 +18,9 @@ class ReplicaOptions(NamedTuple):
     rejected_batches: RejectedBatches
     session_may_have_expired: Callable[[], bool]  # Whether this broker's ZooKeeper session may have expired.
     follower_timeout_ms: int  # A live follower fetches more often than this.
-    flush_permits: trio.Semaphore  # Limits concurrent flushes, because each one holds files open.
+    flusher: LogFlusher
     check_isr: Callable[[str, int], None]  # Schedules a check of a partition's ISR.
     damaged: DamagedReplicas
     cold_data: ColdDataLoader
     caps_min_isr: bool = True  # See `Behavior.caps_min_isr`.
+    is_temporary: bool = False  # See `World.is_temporary`.

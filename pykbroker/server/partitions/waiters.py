@@ -48,6 +48,7 @@ import trio
 
 UNPARK_BATCH_SIZE = 50
 MAX_RUNNING_FETCHES = 16
+AWAITS_ACKS = 3  # In place of an isolation level, for the waiter of a Produce request.
 
 
 class WaiterState(Enum):
@@ -72,14 +73,14 @@ class PartitionWaiters:
     Attributes:
         parked: The tasks that wait for a change, such as a flush or a higher high watermark. Each one checks its own
             condition when it is woken.
-        fetches: The waiting fetches, indexed by isolation level.
+        fetches: The waiting fetches, indexed by isolation level. The Produce requests at AWAITS_ACKS are woken like tasks.
     """
 
     __slots__ = ("fetches", "parked")
 
     def __init__(self) -> None:
         self.parked: trio.lowlevel.ParkingLot | None = None
-        self.fetches: tuple[dict[FetchWaiter, None], ...] = ({}, {}, {})
+        self.fetches: tuple[dict[FetchWaiter, None], ...] = ({}, {}, {}, {})
 
     async def park(self) -> None:
         """Wait for the next `unpark`."""
@@ -93,10 +94,13 @@ class PartitionWaiters:
                 lot.unpark()  # `unpark` has detached this lot, and each of its tasks wakes the next.
 
     def unpark(self) -> None:
-        """Wake all parked tasks: some of them now, and each of those wakes one more.
+        """Wake the Produce requests, and all parked tasks: some of them now, and each of those wakes one more.
 
         Thousands may be parked, and Trio runs all ready tasks before it polls the sockets again.
         """
+        if self.fetches[AWAITS_ACKS]:
+            for waiter in tuple(self.fetches[AWAITS_ACKS]):
+                waiter.wake()
         if self.parked:
             lot = self.parked
             self.parked = None

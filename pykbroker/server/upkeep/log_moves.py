@@ -147,9 +147,9 @@ class LogMoves:
                 elif files := move.uncopied_quarantine():
                     for file in files:
                         await self._copy_quarantine(move, file, step)
-                elif move.future_log.recovery_point < move.log.recovery_point:
+                elif move.future_log.recovery_point < move.log.flushed_offset:
                     if flushes == MAX_RACING_FLUSHES:
-                        held.enter_context(partition.flusher.paused())
+                        held.enter_context(partition.options.flusher.paused(partition))
                     flushes += 1
                     await self._flush(move.future_log)
                 else:

@@ -19,7 +19,6 @@ from pykbroker.log.directories.log_manager import LogManager
 from pykbroker.machine.clock import Clock, ClockJumpDetector
 from pykbroker.machine.threads import Threads
 from pykbroker.program_log import get_logger
-from pykbroker.server.cluster.pipelined import map_concurrently
 from pykbroker.server.partitions.partition import Partition
 from pykbroker.server.partitions.replica_manager import ReplicaManager
 from pykbroker.server.upkeep.file_deleter import FileDeleter
@@ -35,8 +34,6 @@ logger = get_logger(__name__)
 
 NEW_LOG_CHECKPOINT_DELAY_S = 5.0  # from the creation of a log to the checkpoint that lists it
 PURGE_RETRY_S = 60.0  # after deleted logs could not be removed
-CONCURRENT_FLUSHES = 16
-FLUSH_RETRY_MS = 1_000  # after a failed flush that consumers are waiting for
 # The backoff for reopening offline logs.
 MIN_REOPEN_BACKOFF_MS = 5_000
 MAX_REOPEN_BACKOFF_MS = 300_000
@@ -123,25 +120,17 @@ class Upkeep:
             await partition.flush()
 
     async def _flush_by_time(self) -> None:
-        """Enforce flush.ms, the longest time that a record may stay unflushed.
-
-        Records that flush.messages hides from consumers are flushed first, because after a crash no producer may be
-        waiting to trigger that flush. So is a truncation, because a new leader has no fetcher that would flush it.
-        """
+        """Enforce flush.ms, the longest time that a record may stay unflushed."""
         replicas = self._replicas
         while True:
             replicas.settings.flush_times_changed = trio.Event()
             now_ms = self._clock.monotonic_ms()
             next_ms = float("inf")
-            due = [each for each in replicas if each.is_flush_due and each.log.failure is None]
-            await map_concurrently(due, self._flush, CONCURRENT_FLUSHES)
             for partition in list(replicas):
                 flush_ms = partition.settings.flush_ms
-                if partition.is_flush_due and partition.log.failure is None:
-                    next_ms = min(next_ms, now_ms + FLUSH_RETRY_MS)
                 if flush_ms == NEVER or partition.log.failure is not None:
                     continue
-                due_ms = partition.flusher.last_flush_ms + max(flush_ms, MIN_INTERVAL_MS)
+                due_ms = partition.flush_status.last_flush_ms + max(flush_ms, MIN_INTERVAL_MS)
                 if due_ms <= now_ms:
                     await self._flush(partition)
                     due_ms = now_ms + max(flush_ms, MIN_INTERVAL_MS)

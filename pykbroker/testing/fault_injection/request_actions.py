@@ -271,7 +271,7 @@ async def send(hit: FaultHit, data: bytes) -> None:
     """Write directly to the transport, after the connection has sent its earlier responses."""
     connection = hit.ctx.connection
     while data and not connection.closed:
-        sent = 0 if connection._outgoing_bytes else send_now(hit, data)
+        sent = 0 if connection.owes_responses else send_now(hit, data)
         data = data[sent:]
         if not sent:
             await trio.sleep(FULL_PAUSE_S)

@@ -18,8 +18,7 @@ from pykbroker.api.bound_apis import HandlerWrapper
 from pykbroker.assembly.broker import Broker as Server
 from pykbroker.config.broker import BrokerConfig
 from pykbroker.config.paths import DataPaths
-from pykbroker.config.topic_settings import NEVER
-from pykbroker.errors import ApiError, StartError
+from pykbroker.errors import StartError
 from pykbroker.machine.clock import Clock
 from pykbroker.machine.files import Files
 from pykbroker.machine.network import Network, reserve_ports
@@ -96,7 +95,9 @@ class Supervisor:
     def _create_server(self) -> Server:
         self._earlier_flush_failures = self.disk_faults.hits["fsync_fails"]
         self._files = FailingFiles(self._disk, self.disk_faults, self._paths.log_dirs)
-        world = World(self._clock, self._files, self._network, SlowThreads(self.disk_faults))
+        is_in_memory = isinstance(self._disk, MemoryDisk)
+        threads = SlowThreads(self.disk_faults, has_real_disk=not is_in_memory)
+        world = World(self._clock, self._files, self._network, threads, is_temporary=is_in_memory)
         server = Server(
             BrokerConfig(self._settings),
             self._paths,
@@ -237,16 +238,11 @@ class Supervisor:
 
 
 async def flush_recovered_logs(server: Server) -> None:
-    """Make the recovered records of topics with `flush.messages` visible.
+    """Make the recovered records visible that are committed only by a flush.
 
     After a crash, the broker cannot tell which records reached the disk, and hides them until it has flushed them again.
     It does that in the background, which a test that reads at once would race against.
     """
-    for topic in list(server.metadata.image.topics.values()):
-        if server.replicas.settings.resolve(topic.config).flush_messages == NEVER:
-            continue
-        for image in topic.partitions:
-            with suppress(ApiError, OSError):  # The replica is on another broker, or a disk fault is active.
-                partition = server.replicas.partition(topic.name, image.index)
-                if partition.needs_flush and partition.log.failure is None:
-                    await partition.flush()
+    for partition in list(server.replicas):
+        with suppress(OSError):  # A disk fault is active.
+            await partition.wait_flushed(partition.log_end_offset)

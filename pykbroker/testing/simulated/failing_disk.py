@@ -13,11 +13,13 @@ import errno
 import threading
 from collections import Counter
 from collections.abc import Callable, Sequence
+from functools import partial
 from typing import TypeVar, TypeVarTuple
 
 import trio
 
 from pykbroker.machine.files import Buffer, File, FileLock, Files
+from pykbroker.machine.threads import OnDone, ReadinessPoller, Worker
 from pykbroker.testing.simulated.disk import MemoryDisk, failure
 from pykbroker.testing.simulated.threads import InlineThreads
 
@@ -47,11 +49,15 @@ class DiskFaults:
 
 
 class SlowThreads(InlineThreads):
-    """Runs blocking work inline, after the injected disk latency."""
+    """Runs blocking work inline, after the injected disk latency. Only the flushes of a real disk get threads."""
 
-    def __init__(self, faults: DiskFaults) -> None:
+    def __init__(self, faults: DiskFaults, has_real_disk: bool = False) -> None:
         super().__init__()
         self._faults = faults
+        self._has_real_disk = has_real_disk
+
+    def worker(self, poller: ReadinessPoller, max_threads: int = 1) -> Worker | None:
+        return SlowWorker(self._faults, poller, max_threads) if self._has_real_disk else None
 
     async def run(
         self,
@@ -65,6 +71,30 @@ class SlowThreads(InlineThreads):
         while self._faults.delay_s and trio.current_time() < until:  # noqa: ASYNC110 - another thread ends it
             await trio.sleep(POLL_INTERVAL_S)
         return await super().run(work, *arguments, limiter=limiter)
+
+
+class SlowWorker(Worker):
+    """Runs each job after the injected disk latency, unless the broker is stopping."""
+
+    def __init__(self, faults: DiskFaults, poller: ReadinessPoller, max_threads: int) -> None:
+        super().__init__(poller, max_threads)
+        self._faults = faults
+        self._closing = threading.Event()
+
+    def start(self, work: Callable[[], None], done: OnDone) -> None:
+        if self._faults.delay_s > 0:
+            self._faults.hits["delay_s"] += 1
+        super().start(partial(self._run_late, work), done)
+
+    def _run_late(self, work: Callable[[], None]) -> None:
+        waited_s = 0.0
+        while waited_s < self._faults.delay_s and not self._closing.wait(POLL_INTERVAL_S):
+            waited_s += POLL_INTERVAL_S
+        work()
+
+    def close(self) -> None:
+        self._closing.set()
+        super().close()
 
 
 class FailingFiles:

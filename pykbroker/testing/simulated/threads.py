@@ -8,6 +8,8 @@ from typing import TypeVar, TypeVarTuple
 
 import trio
 
+from pykbroker.machine.threads import ReadinessPoller, Worker
+
 T = TypeVar("T")
 Arguments = TypeVarTuple("Arguments")
 
@@ -46,8 +48,9 @@ class InlineThreads:
     async def run_on_separate_loop(self, main: Callable[[], Awaitable[T]]) -> T:
         return await main()
 
-    def worker(self, poller: object) -> None:
+    def worker(self, poller: ReadinessPoller, max_threads: int = 1) -> Worker | None:
         """Return None, so that callers use `run`."""
+        return None
 
     def for_each(self, work: Callable[[T], object], items: Iterable[T]) -> None:
         for item in items:

@@ -160,7 +160,7 @@ class Broker:
         self.ms += REQUEST_MS
         request = bytes(buffer[start:end])
         if request == b"woken":
-            self.purgatory.add(DelayedRequest(connection, WokenFetch(self), list, None))
+            self.purgatory.add(DelayedRequest(connection, WokenFetch(self), list, None, connection.complete))
             return DELAYED
         if request == b"task":
             return self._work_in_task()

@@ -95,7 +95,7 @@ class History:
         for_request = self.budget.produce.held_by(account) + self.budget.requests.held_by(account)
         for_responses = self.budget.responses.held_by(account)
         assert len(checked._receiver.incomplete or b"") <= max(for_request, FREE_BYTES)
-        assert checked._outgoing_bytes <= max(for_responses, FREE_BYTES)
+        assert checked._responses.size <= max(for_responses, FREE_BYTES)
         assert for_responses <= 3 * self.largest + 2 * RECEIVE_BYTES
         assert not (account.is_queued and for_responses)
 

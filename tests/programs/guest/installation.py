@@ -17,9 +17,8 @@ from tests.support.processes.procedures import matches, numbered_steps, steps_of
 SCRIPT = Path(__file__).with_name("guest.sh")
 TIMEOUT_S = 1800
 INSTALLATION_STEPS = numbered_steps("production.md", "Install with systemd")
-# Every record is flushed before it is acknowledged. The other settings only save time under emulation.
+# These settings only save time under emulation.
 EXTRA_SETTINGS = """
-log.flush.interval.messages=1
 log.cleaner.backoff.ms=1000
 offsets.topic.num.partitions=2
 transaction.state.log.num.partitions=2

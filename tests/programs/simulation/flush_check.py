@@ -58,6 +58,7 @@ def check_flushed(partition: Partition) -> None:
     """Check that the last two segments and their transaction indexes are synced."""
     log = partition.log
     disk = log.pool.files
+    is_flushing = partition.options.flusher.is_flushing(log)
     assert isinstance(disk, MemoryDisk)
     for segment in [each for each in log.segments[-2:] if each.size]:
         flushed = f"{partition.topic}-{partition.index}: the recovery point is {log.recovery_point}"
@@ -68,7 +69,7 @@ def check_flushed(partition: Partition) -> None:
             is_shrunk = (
                 segment is log.segments[0]
                 and segment.base_offset > 0
-                and (log.flush_state.directory_changed or partition.flusher.is_flushing)
+                and (log.flush_state.directory_changed or is_flushing)
                 and all(
                     position >= segment.size for position, _, _ in disk.inode(segment.handle.path).unsynced
                 )
@@ -76,7 +77,5 @@ def check_flushed(partition: Partition) -> None:
             if not (segment.suffix or is_shrunk or disk.is_synced(segment.handle.path)):
                 raise InvariantViolation(f"{flushed}, but {segment.handle.path} is not synced")
             # A truncation can lower the end to the recovery point while the index still waits for a flush.
-            if disk.inode(segment.aborted.path).unsynced and not (
-                segment.aborted.unsynced or partition.flusher.is_flushing
-            ):
+            if disk.inode(segment.aborted.path).unsynced and not (segment.aborted.unsynced or is_flushing):
                 raise InvariantViolation(f"{flushed}, but {segment.aborted.path} is not synced")

@@ -5,7 +5,8 @@ run continues on the original disk.
 
     promise                                  what the recovered copy must have
     a higher recovery point                  every record below it, and the log's topic ID
-    a leader commits with flush.messages=1   every record below the high watermark
+    a leader commits alone, or with          every record below the high watermark
+    flush.messages=1
     a truncation                             no checkpoint above the new end
     a flush after a truncation               none of the truncated records
     an append, a compaction, a new epoch     after a kill, exactly the same records
@@ -169,7 +170,9 @@ class LogDurabilityCheck:
         has_committed = (
             committed and seen.committed and committed[0] == seen.committed[0] and committed > seen.committed
         )
-        if partition.flush_messages == 1 and has_committed and partition.high_watermark > promise.durable_end:
+        is_alone = partition.settings.flush_messages is None and len(partition.isr) == 1
+        must_flush = is_alone or partition.flush_messages == 1
+        if must_flush and has_committed and partition.high_watermark > promise.durable_end:
             events.append("commit")
             promise.durable_end = partition.high_watermark
         # A leader has acknowledged a deletion, or was elected after it. Any replica may have reported its own.

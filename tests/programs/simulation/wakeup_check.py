@@ -19,7 +19,7 @@ from trio.lowlevel import Task, current_task
 from pykbroker.core.fetch_sessions import FetchSessionCache
 from pykbroker.server.partitions.partition import Partition
 from pykbroker.server.partitions.partition_reads import READ_COMMITTED
-from pykbroker.server.partitions.waiters import WAITING, FetchWaiter, PartitionWaiters
+from pykbroker.server.partitions.waiters import AWAITS_ACKS, WAITING, FetchWaiter, PartitionWaiters
 from tests.programs.simulation.run_context import InvariantViolation
 from tests.support.world.cluster import Cluster
 from tests.support.world.offset_invariants import stable_offset
@@ -34,28 +34,18 @@ def is_deleted(partition: Partition, variables: Variables) -> bool:
     return partition.followers.low_watermark(offset, variables["live"]()) >= offset
 
 
-def is_committed_or_can_flush(partition: Partition, variables: Variables) -> bool:
-    # A flush that only later records require is up to the request that has appended them.
-    unflushed = variables["offset"] - partition.log.recovery_point
-    can_flush = 0 < partition.flush_messages <= unflushed and not partition.flusher.is_flushing
-    return can_flush or not partition.is_leader or partition.high_watermark >= variables["offset"]
+def is_committed(partition: Partition, variables: Variables) -> bool:
+    return not partition.is_leader or partition.high_watermark >= variables["offset"]
 
 
-def is_confirmed(partition: Partition, variables: Variables) -> bool:
-    is_committed = partition.high_watermark >= variables["offset"]
-    return is_committed or not partition.is_leader or not partition.in_doubt
-
-
-def has_flush_ended(partition: Partition, _: Variables) -> bool:
-    return not partition.flusher.is_flushing
+def is_flushed(partition: Partition, variables: Variables) -> bool:
+    return not partition.is_leader or partition.log.flushed_offset >= variables["offset"]
 
 
 CONDITIONS: dict[str, Callable[[Partition, Variables], bool]] = {
     "wait_low_watermark": is_deleted,
-    "Partition.wait_high_watermark": is_committed_or_can_flush,
-    "Partition.wait_leadership_confirmed": is_confirmed,
-    "Partition.wait_flushed": has_flush_ended,
-    "LogFlusher.flush": has_flush_ended,
+    "Partition.wait_high_watermark": is_committed,
+    "Partition.wait_flushed": is_flushed,
     "Shard._load": lambda partition, _: partition.is_leader,
 }
 """When each caller of `PartitionWaiters.park` must stop waiting, given its local variables."""
@@ -122,6 +112,7 @@ class WakeupCheck:
         for broker in self._cluster.alive.values():
             check_idle_partitions(broker.fetches.sessions)
             for partition in broker.replicas:
+                check_flush_is_coming(partition)
                 if partition.waiters.parked:
                     for task in partition.waiters.parked._parked:
                         check_parked(partition, self._callers[task])
@@ -144,6 +135,15 @@ def check_idle_partitions(sessions: FetchSessionCache) -> None:
                 raise missed_wakeup(idle.partition, "a fetch session in which it is idle")
 
 
+def check_flush_is_coming(partition: Partition) -> None:
+    """Check that a flush that is due does not depend on a further write."""
+    status = partition.flush_status
+    is_coming = status.is_requested or partition.options.flusher.is_flushing(partition.log)
+    is_retried = status.error is not None
+    if partition.needs_flush and partition.is_leader and not (is_coming or is_retried):
+        raise missed_wakeup(partition, "the flusher")
+
+
 def check_parked(partition: Partition, caller: FrameType) -> None:
     name = caller.f_code.co_qualname
     if CONDITIONS[name](partition, caller.f_locals):
@@ -153,6 +153,8 @@ def check_parked(partition: Partition, caller: FrameType) -> None:
 def readable_end(partition: Partition, isolation: int) -> int:
     if isolation == READ_COMMITTED:
         return stable_offset(partition)
+    if isolation == AWAITS_ACKS:
+        return partition.high_watermark
     return partition.readable_end_offset(isolation)
 
 

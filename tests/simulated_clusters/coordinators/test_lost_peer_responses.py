@@ -13,7 +13,7 @@ import trio
 from pykbroker.server.net.connection import ProtocolError
 from pykbroker.server.peers.peer import Peer, Unreachable
 from pykbroker.server.peers.request_chain import RequestChain
-from tests.support.world.admin import create_topic_on, elect_leader
+from tests.support.world.admin import TOPIC, alter_config, create_topic_on, elect_leader
 from tests.support.world.client import new_topic
 from tests.support.world.cluster import UNLIMITED_RETENTION, Cluster
 from tests.support.world.decorators import on_cluster
@@ -72,6 +72,7 @@ async def log_comparison(cluster: Cluster) -> None:
     """The last ISR member loses the record of the last leader epoch, which a stopped replica still has."""
     first, second = cluster.others(cluster.controller)
     await create_topic_on(cluster, "t", first, second)
+    assert await alter_config(cluster, first, TOPIC, "t", "flush.messages", "1000") == 0
     await cluster.produce("t", b"a")
     await cluster.stop(first)
     await cluster.start(first)

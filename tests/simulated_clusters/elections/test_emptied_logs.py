@@ -6,7 +6,7 @@ import pytest
 import trio
 
 from tests.support.world.admin import create_topic_on, delete_records
-from tests.support.world.cluster import UNLIMITED_RETENTION, Cluster
+from tests.support.world.cluster import NO_FLUSHES, UNLIMITED_RETENTION, Cluster
 from tests.support.world.decorators import on_cluster
 
 SETTINGS = UNLIMITED_RETENTION | {
@@ -31,7 +31,7 @@ async def empty_and_flush(cluster: Cluster, broker_id: int, has_epochs: bool) ->
 
 
 @pytest.mark.parametrize("has_epochs", [True, False])
-@on_cluster(SETTINGS)
+@on_cluster(SETTINGS | NO_FLUSHES)
 async def test_emptied_log_loses_to_a_replica_with_later_records(cluster: Cluster, has_epochs: bool) -> None:
     emptied, complete = cluster.others(cluster.controller)
     await create_topic_on(cluster, "t", emptied, complete)

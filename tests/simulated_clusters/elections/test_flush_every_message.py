@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 import trio
 
-from pykbroker.server.partitions.partition import Partition
+from pykbroker.server.partitions.log_flusher import LogFlusher
 from tests.support.seeds import seeded_random
 from tests.support.world.cluster import UNLIMITED_RETENTION, Cluster
 from tests.support.world.decorators import on_cluster
@@ -40,11 +40,11 @@ async def test_only_replica_reports_no_lower_end_before_its_first_flush(
     await cluster.create_topic("t", replicas=1)
     await cluster.produce("t", b"a", b"b")
     cluster.kill(0)
-    disk_is_ready, flush = trio.Event(), Partition.flush
+    disk_is_ready, run_job = trio.Event(), LogFlusher._run_in_task
 
-    async def slow_flush(partition: Partition) -> None:
+    async def slow_flush(*arguments: object) -> None:
         await disk_is_ready.wait()
-        await flush(partition)
+        await run_job(*arguments)
 
     async def ends() -> list[tuple[int, int]]:
         """Return the error code and the end offset of ListOffsets and of Fetch."""
@@ -58,7 +58,7 @@ async def test_only_replica_reports_no_lower_end_before_its_first_flush(
         (fetched,) = (await cluster.request(0, "Fetch", 11, topics=[first])).responses[0].partitions
         return [(listed.error_code, listed.offset), (fetched.error_code, fetched.high_watermark)]
 
-    monkeypatch.setattr(Partition, "flush", slow_flush)
+    monkeypatch.setattr(LogFlusher, "_run_in_task", slow_flush)
     await cluster.start(0)
     await cluster.leader("t")
     assert await ends() == [(ErrorCode.OFFSET_NOT_AVAILABLE, -1), (ErrorCode.NOT_LEADER_OR_FOLLOWER, -1)]

@@ -38,7 +38,7 @@ async def test_hanging_disk_work_delays_only_its_partition(cluster, work):
         await may_finish.wait()
         job()
 
-    follower.flusher._threads = Mock(run=hang)
+    follower.options.flusher._threads = Mock(run=hang)
     if work == "flush":
         assert await alter_config(cluster, 1, TOPIC, "slow", "flush.messages", "1") == 0
     else:
@@ -63,7 +63,7 @@ async def test_slow_flush_costs_a_distant_follower_no_further_round_trip(cluster
         await trio.sleep(0.03)
         job()
 
-    cluster.brokers[1].replicas.partition("flushed", 0).flusher._threads = Mock(run=run_slowly)
+    cluster.brokers[1].replicas.flusher._threads = Mock(run=run_slowly)
     await cluster.produce("flushed", b"first")
     for _ in range(3):
         assert not (await cluster.send_batch(0, "flushed", BATCH, timeout_ms=150)).error_code

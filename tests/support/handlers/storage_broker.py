@@ -11,6 +11,7 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
+import trio
 
 from pykbroker.config.broker import BrokerConfig
 from pykbroker.core.cluster.image import BrokerImage, ClusterImage, Endpoint, PartitionImage, TopicImage
@@ -24,6 +25,7 @@ from pykbroker.machine.threads import Threads, WorkerThreads
 from pykbroker.server.cluster.image_loading import deletion_of
 from pykbroker.server.cluster.metadata_cache import MetadataCache
 from pykbroker.server.partitions.fetch_manager import FetchManager
+from pykbroker.server.partitions.log_flusher import LogFlusher
 from pykbroker.server.partitions.partition import Partition
 from pykbroker.server.partitions.replica_manager import ReplicaManager
 from pykbroker.server.upkeep.upkeep import Upkeep
@@ -94,6 +96,20 @@ def topic(
     return TopicImage(name, topic_id(name, generation), images, config or {})
 
 
+def run_on_demand(flusher: LogFlusher) -> None:
+    """Run the flusher in each event loop that requests a flush, because a `StorageBroker` has no nursery."""
+    request = flusher.request
+    loops = []
+
+    def start_and_request(partition: Partition) -> None:
+        if trio.lowlevel.in_trio_run() and trio.lowlevel.current_trio_token() not in loops:
+            loops.append(trio.lowlevel.current_trio_token())
+            trio.lowlevel.spawn_system_task(flusher.run)
+        request(partition)
+
+    flusher.request = start_and_request
+
+
 @dataclass
 class StorageBroker:
     """The replica manager, logs and background tasks of broker 0. The test takes the controller's role.
@@ -101,6 +117,7 @@ class StorageBroker:
     Attributes:
         dirs: The number of log directories below `path`.
         recovers: A start recovers the logs. Otherwise the test has to.
+        is_temporary: As in `World`. Unless it is cleared, an only replica commits its records without a flush.
         client: A client of this broker's handlers.
     """
 
@@ -111,6 +128,7 @@ class StorageBroker:
     clock: CountingClock = field(default_factory=CountingClock)
     threads: Threads = field(default_factory=WorkerThreads)
     recovers: bool = True
+    is_temporary: bool = True
     world = SimpleNamespace(network=SocketNetwork(), threads=WorkerThreads())
 
     def __post_init__(self) -> None:
@@ -133,8 +151,15 @@ class StorageBroker:
         log_dirs.identify(BROKER_ID, "c")
         self.log_dirs = log_dirs
         self.replicas = ReplicaManager(
-            log_dirs, self.config, self.clock, self.threads, BROKER_ID, lambda: self.metadata.image
+            log_dirs,
+            self.config,
+            self.clock,
+            self.threads,
+            BROKER_ID,
+            lambda: self.metadata.image,
+            is_temporary=self.is_temporary,
         )
+        run_on_demand(self.replicas.flusher)
         self.fetches = FetchManager(self.config, self.clock)
         self.upkeep = Upkeep(self.replicas, log_dirs, lambda: self.config, self.clock, self.threads)
         self.replicas.load(self.metadata.image)

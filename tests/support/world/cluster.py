@@ -14,6 +14,7 @@ import trio
 import trio.lowlevel
 
 from pykbroker.assembly.broker import Broker
+from pykbroker.config.topic_settings import NEVER
 from pykbroker.core.cluster.image import EMPTY_MAP, PartitionImage
 from pykbroker.core.cluster.znodes import CONTROLLER
 from pykbroker.errors import ExitCode, StartError, StartInterrupted
@@ -51,6 +52,8 @@ SETTINGS = {
 UNLIMITED_RETENTION = {"log.retention.ms": "-1"}  # Test records have timestamp 0 and would expire at once.
 # For tests of the time between a kill and the end of the broker's session.
 NO_CRASH_DETECTION = {"pykbroker.crash.detection.enable": "false"}
+# For tests in which a power cut takes committed records from a leader that is alone in the ISR.
+NO_FLUSHES = {"log.flush.interval.messages": str(NEVER)}
 STORE_HOST = "zk"
 PRODUCER_IDS = count(1 << 40)  # Far below the clock-based IDs that InitProducerId assigns.
 SNAPSHOT_EVERY = 10  # Metadata transactions. The number is small so that short tests take snapshots too.

@@ -285,12 +285,19 @@ def test_acks_1_does_not_wait(broker: StorageBroker) -> None:
     assert only_partition(produce(broker, ("t", 0, batch()), acks=1)).base_offset == 0
 
 
-@pytest.mark.parametrize("acks", [-1, 1, 0])
+@pytest.mark.parametrize("acks", [-1, 1])
 async def test_flush_messages_delays_the_response_with_any_acks(broker: StorageBroker, acks: int) -> None:
     broker.set_topics(topic("t", config={"flush.messages": "1"}))
     response = await produce(broker, ("t", 0, batch()), acks=acks)
     assert broker.partition().log.recovery_point == 1
-    assert (response is None) if acks == 0 else only_partition(response).error_code == 0
+    assert only_partition(response).error_code == 0
+
+
+async def test_flush_messages_flushes_a_write_with_acks_0(broker: StorageBroker) -> None:
+    broker.set_topics(topic("t", config={"flush.messages": "1"}))
+    assert produce(broker, ("t", 0, batch()), acks=0) is None
+    await broker.partition().wait_flushed(1)
+    assert broker.partition().log.recovery_point == 1
 
 
 async def test_failed_flush_is_a_storage_error(broker: StorageBroker) -> None:

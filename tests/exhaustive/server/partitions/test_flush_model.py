@@ -44,5 +44,4 @@ async def test_producer_waits_for_a_flush_exactly_if_too_many_records_are_unflus
             await trio.sleep(rng.choice((0, 0.125, 0.375, 3)))
     assert partition.high_watermark == 80
     assert max(waits) >= FLUSH_S
-    assert not partition.flusher.is_flushing
-    assert partition.options.flush_permits.value == broker.log_dirs.pool.max_flushes
+    assert broker.replicas.flusher.is_idle

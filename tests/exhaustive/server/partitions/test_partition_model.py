@@ -205,11 +205,15 @@ class History:
                 return ErrorCode.NONE
             return NOT_LEADER if not self.is_leader else None if self.in_doubt else ErrorCode.NONE
 
+        async def wait_until_stored() -> None:
+            while not partition.is_stored(offset, 0):
+                await partition.waiters.park()
+
         if acks == -1:
             self.start_wait(result_of_acks_all, partition.wait_high_watermark, offset)
         else:
             assert partition.delays_acks() == self.in_doubt
-            self.start_wait(result_of_acks_1, partition.wait_leadership_confirmed, offset, 0)
+            self.start_wait(result_of_acks_1, wait_until_stored)
 
     def end_transaction(self) -> None:
         if self.transactions and len(self.transactions[-1]) == 1:

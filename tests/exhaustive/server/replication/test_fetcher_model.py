@@ -10,7 +10,7 @@ from __future__ import annotations
 import errno
 from collections import Counter
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import PurePosixPath
 from random import Random
 from typing import Any
@@ -391,7 +391,7 @@ async def test_disk_error_is_recorded_and_delays_only_its_partition(
     history = History(seeded_random(1), Counter())
     leader, partition = history.leader, history.partitions[0]
     leader.has_faults = False
-    partition.flush_messages = 1
+    partition.update_settings(replace(partition.settings, flush_messages=1))
     async with trio.open_nursery() as nursery:
         nursery.start_soon(history.fetcher.run)
         await history.check_convergence()

@@ -153,12 +153,16 @@ def compaction(scene):
 
 def flush(scene):
     partition = scene.broker.partition()
+    flusher = scene.broker.replicas.flusher
+    del flusher.request  # The flusher belongs to the job, so it must not be started on demand.
 
     async def run():
-        try:
-            await partition.flush()
-        except OSError:
-            assert partition.closed or scene.has_lost_directory
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(flusher.run)
+            try:
+                await partition.flush()
+            except OSError:
+                assert partition.closed or scene.has_lost_directory
 
     return run
 

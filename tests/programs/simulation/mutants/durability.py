@@ -9,7 +9,13 @@ BUGS = (
         "flush-skips-segment",
         (),
         "A flush does not sync the segments.",
-        (Edit("pykbroker/log/flushing/flush_state.py", "            job.pin(segment.handle)\n", ""),),
+        (
+            Edit(
+                "pykbroker/log/flushing/flush_state.py",
+                "            job.pin(segment.handle)\n            segment.aborted",
+                "            segment.aborted",
+            ),
+        ),
     ),
     Bug(
         "flush-skips-directory",

@@ -324,7 +324,6 @@ class FakePartition:
     """A partition that records the markers appended to it."""
 
     followers = None
-    flush_messages = 0
 
     def __init__(self, harness: MarkerHarness, index: int) -> None:
         self.harness, self.index = harness, index
@@ -336,21 +335,21 @@ class FakePartition:
         self.harness.marked.append(self.index)
         return 1
 
-    async def wait_high_watermark(self, _offset: int, _truncations: int) -> None:
-        """Return at once, because there are no followers."""
+    def is_committed(self, _offset: int, _truncations: int) -> bool:
+        return True
 
 
 async def test_markers_for_many_partitions_are_written_in_small_batches() -> None:
     harness = MarkerHarness()
     partitions = [("t", index) for index in range(PARTITION_COUNT)]
-    remaining = harness.markers.write_inline(COMMIT_MARKER, partitions)
+    remaining = harness.markers.write_inline(COMMIT_MARKER, partitions).unwritten
     assert harness.marked == []
     with monitor_loop(lambda: len(harness.marked)) as monitor:
         await harness.markers.write(COMMIT_MARKER, remaining, lambda: True)
     assert harness.marked == [*range(PARTITION_COUNT)]
     assert harness.notified_at == [number - number % MARKERS_PER_YIELD for number in range(PARTITION_COUNT)]
     assert monitor.max_per_iteration == MARKERS_PER_YIELD
-    assert harness.markers.write_inline(COMMIT_MARKER, partitions[:MAX_INLINE_MARKERS]) == [], (
+    assert harness.markers.write_inline(COMMIT_MARKER, partitions[:MAX_INLINE_MARKERS]) == ([], []), (
         "a small transaction completes inline"
     )
 

@@ -108,8 +108,10 @@ async def test_each_partition_gets_exactly_one_marker(
     keys = [*LOCAL, *REMOTE, (OFFSETS_TOPIC, 0), ("deleted", 0)]
     monkeypatch.setattr(markers, "MAX_INLINE_MARKERS", len(keys) - seed % 2)
     transaction = Transaction(seeded_random(seed))
-    remaining = transaction.writer.write_inline(transaction.marker, keys)
-    assert {*LOCAL} - {*remaining} == (set() if seed % 2 else {("single", 0), ("single", 1)})
+    inline = transaction.writer.write_inline(transaction.marker, keys)
+    assert {*LOCAL} - {*inline.unwritten} == (set() if seed % 2 else {*LOCAL} - {("replicated", 0)})
+    assert (("flushed", 0) in dict(inline.unflushed)) == (seed % 2 == 0)
+    remaining = await transaction.writer.wait_flushed(transaction.marker, inline)
     assert transaction.invalidated == [5] * (1 - seed % 2)
     async with trio.open_nursery() as nursery:
         nursery.start_soon(transaction.replicate_and_elect)

@@ -265,7 +265,7 @@ async def test_error_in_a_delayed_operation_closes_one_connection(autojump_clock
     def delay(connection, *_):
         waiter = SimpleNamespace(close=lambda: None)
         operation = SimpleNamespace(deadline=0, watch=lambda _: None, expire=fail, waiter=waiter)
-        Purgatory().add(DelayedRequest(connection, operation, None, None))
+        Purgatory().add(DelayedRequest(connection, operation, None, None, None))
         return DELAYED
 
     async with Server("broker", uses_tls=False).running() as server:

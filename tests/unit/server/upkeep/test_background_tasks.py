@@ -108,15 +108,15 @@ def test_log_start_offset_survives_a_crash(broker: StorageBroker) -> None:
     assert (broker.partition().log_start_offset, broker.partition().log_end_offset) == (3, 5)
 
 
-def test_failed_flush_that_holds_back_the_high_watermark_is_retried(
-    broker: StorageBroker, monkeypatch: pytest.MonkeyPatch
+async def test_failed_flush_that_holds_back_the_high_watermark_is_retried(
+    broker: StorageBroker, autojump_clock: object, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     broker.set_topics(topic("t", config={"flush.messages": "1"}))
     append_batch(broker.partition())
     monkeypatch.setattr(
         broker.files, "sync_directory", Mock(side_effect=[failure(errno.EMFILE), *[None] * 9])
     )
-    trio.run(TimedUpkeep(broker, 3).run, clock=autojump())
+    await trio.sleep(3)
     assert broker.partition().high_watermark == 1
 
 

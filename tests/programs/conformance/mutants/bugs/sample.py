@@ -342,8 +342,13 @@ BUGS = (
         edits=(
             Edit(
                 "pykbroker/server/partitions/partition.py",
-                "read_all = waiters.fetches\n\n        # With followers",
-                "read_all = (), (), waiters.fetches[2]\n\n        # With followers",
+                "read_all, _ = waiters.fetches\n\n        threshold",
+                "read_all = (), (), waiters.fetches[2]\n\n        threshold",
+            ),
+            Edit(
+                "pykbroker/server/partitions/partition.py",
+                "read_all, _ = waiters.fetches\n        if self.is_leader",
+                "read_all = (), (), waiters.fetches[2]\n        if self.is_leader",
             ),
         ),
     ),

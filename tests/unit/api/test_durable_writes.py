@@ -1,0 +1,366 @@
+"""A single broker commits records only when they are flushed, and shares each flush among the writes that wait."""
+
+from __future__ import annotations
+
+import errno
+from contextlib import asynccontextmanager
+from dataclasses import replace
+from unittest.mock import Mock
+
+import pytest
+import trio
+
+from pykbroker.config.topic_settings import NEVER
+from pykbroker.server.net import pipelining
+from pykbroker.testing.simulated.disk import MemoryFile, failure
+from pykbroker.testing.simulated.world import MemoryWorld
+from tests.support.seeds import SEED
+from tests.support.world.broker import create_broker
+from tests.support.world.client import batch_of, connect, consume, fetch, new_topic, send_batch, topic_data
+from wire.errors import ErrorCode
+from wire.messages.add_partitions_to_txn import AddPartitionsToTxnTopic
+from wire.messages.delete_records import DeleteRecordsPartition, DeleteRecordsTopic
+from wire.messages.describe_configs import DescribeConfigsResource
+from wire.messages.list_offsets import ListOffsetsPartition, ListOffsetsTopic
+from wire.records.batch import TRANSACTIONAL_BIT
+from wire.records.record import Record, build_batch
+
+FLUSH_S = 0.5
+PARTITIONS = 20
+
+
+class SlowDiskBroker:
+    """A broker with the topic "t", whose disk takes `flush_s` for each job."""
+
+    def __init__(self, settings):
+        self.settings = {"log.retention.ms": "-1", "transaction.state.log.num.partitions": "1", **settings}
+        self.flush_s = 0.0
+        self.world = MemoryWorld(SEED, work_s=lambda _host: self.flush_s)
+        self.host = self.world.host("b0")
+
+    @asynccontextmanager
+    async def running(self):
+        """Run the broker, and end with a power cut."""
+        self.flush_s = 0.0
+        self.broker = create_broker(self.host, self.settings)
+        ready = trio.Event()
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(self.broker.run, ready.set)
+            await ready.wait()
+            self.client = await self.connect()
+            await self.client.request("CreateTopics", topics=[new_topic("t", PARTITIONS)])
+            await trio.sleep(1)
+            self.flush_s = FLUSH_S
+            yield self
+            self.host.crash()
+            nursery.cancel_scope.cancel()
+
+    async def connect(self):
+        return await connect(self.world, "b0")
+
+    @property
+    def partition(self):
+        return self.broker.replicas.partition("t", 0)
+
+    @property
+    def connection(self):
+        (connection,) = self.broker.ports.listeners[0].connections
+        return connection
+
+    async def send(self, value, index=0, acks=-1, topic="t"):
+        data = [topic_data(topic, batch_of(value), index)]
+        await self.client.send("Produce", 9, acks=acks, timeout_ms=30_000, topic_data=data)
+
+    async def receive(self):
+        response = await self.client.receive("Produce", 9)
+        return response.responses[0].partition_responses[0]
+
+    async def end_offset(self):
+        topics = [
+            ListOffsetsTopic(name="t", partitions=[ListOffsetsPartition(partition_index=0, timestamp=-1)])
+        ]
+        response = await self.client.request("ListOffsets", 5, replica_id=-1, topics=topics)
+        return response.topics[0].partitions[0].offset
+
+
+def run(scenario, settings=None):
+    stage = SlowDiskBroker(settings or {})
+
+    async def main():
+        async with stage.running():
+            with trio.fail_after(1000):
+                await scenario(stage)
+
+    stage.world.run(main)
+    return stage
+
+
+def values_after_power_cut(stage):
+    async def main():
+        async with stage.running():
+            return await consume(stage.client, "t")
+
+    return stage.world.run(main)
+
+
+class Stopwatch:
+    def __init__(self):
+        self._began = trio.current_time()
+
+    @property
+    def flushes(self):
+        """The virtual time since the start, in flushes."""
+        return round((trio.current_time() - self._began) / FLUSH_S)
+
+
+@pytest.mark.parametrize(
+    ("settings", "survivors"),
+    [
+        ({}, [b"a"]),
+        ({"log.flush.interval.ms": "3600000"}, [b"a"]),
+        ({"log.flush.interval.messages": "2"}, []),
+        ({"log.flush.interval.messages": str(NEVER)}, []),
+    ],
+)
+def test_acknowledged_record_survives_a_power_cut_unless_flush_messages_is_set(settings, survivors):
+    async def scenario(stage):
+        assert (await send_batch(stage.client, "t", batch_of(b"a"))).error_code == 0
+
+    assert values_after_power_cut(run(scenario, settings)) == survivors
+
+
+def test_temporary_data_is_committed_without_a_flush():
+    stage = SlowDiskBroker({})
+    stage.host.world = replace(stage.host.world, is_temporary=True)
+
+    async def main():
+        async with stage.running():
+            await send_batch(stage.client, "t", batch_of(b"a"))
+            assert (stage.partition.high_watermark, stage.partition.log.flushed_offset) == (1, 0)
+
+    stage.world.run(main)
+
+
+def test_describe_configs_reports_the_default_of_kafka():
+    async def scenario(stage):
+        resource = DescribeConfigsResource(
+            resource_type=2, resource_name="t", configuration_keys=["flush.messages"]
+        )
+        response = await stage.client.request("DescribeConfigs", resources=[resource])
+        (entry,) = response.results[0].configs
+        assert (entry.value, entry.config_source) == (str(NEVER), 5)
+
+    run(scenario)
+
+
+@pytest.mark.parametrize("acks", [0, 1])
+def test_weaker_acks_do_not_wait_but_consumers_do(acks):
+    async def scenario(stage):
+        watch = Stopwatch()
+        await stage.send(b"a", acks=acks)
+        if acks:
+            assert (await stage.receive()).error_code == 0
+        assert not (await fetch(stage.client, "t")).records
+        assert watch.flushes == 0
+        assert (await fetch(stage.client, "t", max_wait_ms=60_000)).records
+        assert watch.flushes == 1
+
+    assert values_after_power_cut(run(scenario)) == [b"a"]
+
+
+def test_client_finds_its_own_unflushed_writes():
+    async def scenario(stage):
+        await send_batch(stage.client, "t", batch_of(b"a"), acks=1)
+        assert await stage.end_offset() == 1
+
+        await send_batch(stage.client, "t", batch_of(b"b"), acks=1)
+        topics = [
+            DeleteRecordsTopic(name="t", partitions=[DeleteRecordsPartition(partition_index=0, offset=2)])
+        ]
+        response = await stage.client.request("DeleteRecords", topics=topics, timeout_ms=30_000)
+        assert response.topics[0].partitions[0].low_watermark == 2
+
+    run(scenario)
+
+
+def test_list_offsets_does_not_wait_for_a_hung_disk():
+    async def scenario(stage):
+        stage.flush_s = 500
+        await send_batch(stage.client, "t", batch_of(b"a"), acks=1)
+        with trio.fail_after(5):
+            assert await stage.end_offset() == 0
+
+    run(scenario)
+
+
+def test_timeout_does_not_limit_the_flush():
+    async def scenario(stage):
+        stage.flush_s = 25
+        assert (await send_batch(stage.client, "t", batch_of(b"a"), timeout_ms=0)).error_code == 0
+
+    run(scenario)
+
+
+@pytest.mark.parametrize("partition_count", [1, PARTITIONS])
+def test_pipelined_requests_share_a_flush_and_keep_their_order(partition_count):
+    async def scenario(stage):
+        watch = Stopwatch()
+        for number in range(100):
+            await stage.send(b"%d" % number, number % partition_count)
+        rows = [await stage.receive() for _ in range(100)]
+        expected = [(0, *reversed(divmod(number, partition_count))) for number in range(100)]
+        assert [(row.error_code, row.index, row.base_offset) for row in rows] == expected
+        assert watch.flushes <= 2
+
+    run(scenario)
+
+
+def test_flush_delays_no_other_connection():
+    async def scenario(stage):
+        other = await stage.connect()
+        watch = Stopwatch()
+        await stage.send(b"a")
+        await other.request("Metadata", topics=None)
+        await fetch(other, "t")
+        assert watch.flushes == 0
+
+    run(scenario)
+
+
+def test_immediate_response_waits_for_the_earlier_ones():
+    async def scenario(stage):
+        await stage.send(b"a")
+        await stage.send(b"b", topic="unknown")
+        await stage.send(b"c", acks=1)
+        await stage.send(b"d")
+        rows = [await stage.receive() for _ in range(4)]
+        assert [row.error_code for row in rows] == [0, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, 0, 0]
+        assert [row.base_offset for row in rows] == [0, -1, 1, 2]
+
+    run(scenario)
+
+
+def test_other_request_starts_after_the_pipelined_ones():
+    async def scenario(stage):
+        await stage.send(b"a")
+        await stage.client.send("DeleteTopics", 5, topic_names=["t"], timeout_ms=30_000)
+        assert (await stage.receive()).error_code == 0
+        assert (await stage.client.receive("DeleteTopics", 5)).responses[0].error_code == 0
+
+    run(scenario)
+
+
+@pytest.mark.parametrize("ending", ["failed acks=0", "invalid frame", "EOF"])
+def test_connection_closes_only_after_the_pipelined_responses(ending):
+    async def scenario(stage):
+        await stage.send(b"a")
+        await stage.send(b"b")
+        if ending == "failed acks=0":
+            await stage.send(b"c", acks=0, topic="unknown")
+        elif ending == "invalid frame":
+            await stage.client._stream.send_all(b"\x7f\xff\xff\xff\0\0")
+        else:
+            await trio.sleep(FLUSH_S / 2)
+            stage.connection.transport.end()
+        assert [(await stage.receive()).base_offset for _ in range(2)] == [0, 1]
+        with pytest.raises(trio.BrokenResourceError):
+            await stage.receive()
+
+    run(scenario)
+
+
+@pytest.mark.parametrize(
+    ("limit", "value"), [("MAX_REQUESTS", 3), ("MAX_CONNECTION_BYTES", 300), ("MAX_BROKER_BYTES", 300)]
+)
+def test_pipelined_requests_are_limited(monkeypatch, limit, value):
+    monkeypatch.setattr(pipelining, limit, value)
+
+    async def scenario(stage):
+        for _ in range(20):
+            await stage.send(b"a")
+        await trio.sleep(FLUSH_S / 2)
+        assert stage.partition.log_end_offset == 4, "three are pipelined, and the fourth mutes the connection"
+        assert [(await stage.receive()).base_offset for _ in range(20)] == [*range(20)]
+
+    run(scenario)
+
+
+def test_closed_connection_returns_its_share_of_the_limit():
+    async def scenario(stage):
+        await stage.send(b"a")
+        await trio.sleep(FLUSH_S / 2)
+        connection = stage.connection
+        assert connection.memory.budget.pipelined_bytes > 0
+        connection.close()
+        assert connection.memory.budget.pipelined_bytes == 0
+        await trio.sleep(FLUSH_S)
+        assert (connection.memory.budget.pipelined_bytes, stage.partition.high_watermark) == (0, 1)
+
+    run(scenario)
+
+
+def test_failed_fsync_fails_all_writes_that_shared_it_and_is_not_repeated(monkeypatch):
+    async def scenario(stage):
+        await send_batch(stage.client, "t", batch_of(b"a"))
+        segment = stage.partition.log.segments.active.handle.open()
+        fsync = Mock(side_effect=[failure(errno.EIO), None])
+        real_fsync = MemoryFile.fsync
+        monkeypatch.setattr(
+            MemoryFile, "fsync", lambda file: fsync() if file is segment else real_fsync(file)
+        )
+        for _ in range(3):
+            await stage.send(b"b")
+        assert [(await stage.receive()).error_code for _ in range(3)] == [ErrorCode.KAFKA_STORAGE_ERROR] * 3
+        await trio.sleep(100)
+        assert (fsync.call_count, stage.partition.high_watermark) == (1, 1)
+
+    run(scenario)
+
+
+def test_records_are_committed_although_a_full_disk_rejects_the_other_files():
+    async def scenario(stage):
+        await send_batch(stage.client, "t", batch_of(b"a"))
+        log = stage.partition.log
+        log.assign_epoch(stage.partition.leader_epoch + 1)  # The next flush has to write this.
+        stage.host.disk.capacity = stage.host.disk.used_bytes + len(batch_of(b"b"))
+        stage.partition.leader_epoch += 1
+        assert (await send_batch(stage.client, "t", batch_of(b"b"))).error_code == 0
+        assert (log.recovery_point, log.flushed_offset) == (1, 2)
+        stage.host.disk.capacity = None
+
+    assert values_after_power_cut(run(scenario)) == [b"a", b"b"]
+
+
+def test_next_transaction_waits_for_the_flush_of_the_markers():
+    async def scenario(stage):
+        client = stage.client
+        await client.request("FindCoordinator", 3, key="x", key_type=1)
+        await trio.sleep(10)
+        init = await client.request("InitProducerId", 4, transactional_id="x", transaction_timeout_ms=60_000)
+        producer = {"producer_id": init.producer_id, "producer_epoch": init.producer_epoch}
+
+        for sequence in range(3):
+            added = await client.request(
+                "AddPartitionsToTxn",
+                3,
+                v3_and_below_transactional_id="x",
+                v3_and_below_producer_id=init.producer_id,
+                v3_and_below_producer_epoch=init.producer_epoch,
+                v3_and_below_topics=[AddPartitionsToTxnTopic(name="t", partitions=[0])],
+            )
+            assert added.results_by_topic_v3_and_below[0].results_by_partition[0].partition_error_code == 0
+            batch = build_batch(
+                [Record(0, 0, None, b"a", ())],
+                base_sequence=sequence,
+                attributes=TRANSACTIONAL_BIT,
+                **producer,
+            )
+            data = [topic_data("t", batch)]
+            await client.request(
+                "Produce", 9, transactional_id="x", acks=-1, timeout_ms=1000, topic_data=data
+            )
+            ended = await client.request("EndTxn", 3, transactional_id="x", committed=True, **producer)
+            assert ended.error_code == 0
+        assert await stage.end_offset() == 6
+
+    run(scenario)
