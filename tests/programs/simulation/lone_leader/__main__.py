@@ -1,0 +1,13 @@
+"""Run the power cuts of a lone leader: python -m tests.programs.simulation.lone_leader. See simulation.md."""
+
+from __future__ import annotations
+
+import sys
+
+from tests.programs.simulation.lone_leader.history import outcome
+from tests.programs.simulation.runs import fix_hash_seed
+from tests.programs.simulation.seeded_histories import main
+
+if __name__ == "__main__":
+    fix_hash_seed()
+    sys.exit(main(__package__, __doc__, outcome))
