@@ -14,14 +14,11 @@ all data that this module accepts, and reports the errors. So the limits decide 
 
 from __future__ import annotations
 
-import threading
 from collections.abc import Callable
-from functools import cache
-from time import thread_time
 from typing import Any
 
 from wire.records import lz4_frames
-from wire.records.batch import Buffer, Codec
+from wire.records.batch import Codec
 from wire.records.compression import (
     GZIP_WINDOW_BITS,
     XERIAL_HEADER,
@@ -34,47 +31,58 @@ MAX_BLOCKS = 256  # The blocks of the usual clients have 32 KiB or more.
 MAX_CPU_S = 0.005
 STEP_BYTES = 16 * 1024  # the input between two checks of the CPU time
 
+_GZIP = int(Codec.GZIP)
+_LZ4 = int(Codec.LZ4)
+_ZSTD = int(Codec.ZSTD)
 
-class _Scratch(threading.local):
-    """The output buffer of snappy and LZ4. Clearing a new one would take longer than decompressing most batches."""
+CpuClock = Callable[[], float]  # the calling thread's CPU time in seconds
 
-    def __init__(self) -> None:
-        self.output = memoryview(bytearray(MAX_BYTES))
-
-
-@cache
-def _scratch() -> _Scratch:
-    return _Scratch()
+# Output buffers for snappy and LZ4. Clearing a new one would take longer than decompressing most batches. A call takes its
+# buffer out of the list, because the brokers of a test run in several threads.
+_free_outputs: list[memoryview] = []
 
 
-def decompress_bounded(codec: int, data: memoryview) -> Buffer | None:
-    """Return the decompressed records, or None if they are not ordinary. This thread's next call overwrites them."""
-    return _DECOMPRESS[codec](data)
+def decompress_bounded(codec: int, data: memoryview, cpu_clock: CpuClock | None = None) -> bytes | None:
+    """Return the decompressed records, or None if they are not ordinary. MAX_CPU_S applies only with a `cpu_clock`."""
+    if codec == _GZIP:
+        return _gzip(data, cpu_clock)
+    if codec == _ZSTD:
+        return _zstd(data, cpu_clock)
+    try:
+        output = _free_outputs.pop()
+    except IndexError:
+        output = memoryview(bytearray(MAX_BYTES))
+    size = (
+        lz4_frames.decompress_into(data, output, MAX_BLOCKS) if codec == _LZ4 else _snappy_into(data, output)
+    )
+    records = None if size is None else output[:size].tobytes()
+    _free_outputs.append(output)
+    return records
 
 
-def _gzip(data: memoryview) -> Buffer | None:
+def _gzip(data: memoryview, cpu_clock: CpuClock | None) -> bytes | None:
     # The trailer declares the size. It is not trusted, but saves an attempt that would fail.
     if int.from_bytes(data[-4:], "little") > MAX_BYTES:
         return None
     zlib_ng = zlib_ng_module()
     try:
-        return _read_frame(zlib_ng.decompressobj(GZIP_WINDOW_BITS), data)
+        return _read_frame(zlib_ng.decompressobj(GZIP_WINDOW_BITS), data, cpu_clock)
     except zlib_ng.error:
         return None
 
 
-def _zstd(data: memoryview) -> Buffer | None:
+def _zstd(data: memoryview, cpu_clock: CpuClock | None) -> bytes | None:
     zstd = zstd_module()
     try:
-        return _read_frame(zstd.ZstdDecompressor(), data)
+        return _read_frame(zstd.ZstdDecompressor(), data, cpu_clock)
     except zstd.ZstdError:
         return None
 
 
-def _read_frame(decompressor: Any, data: memoryview) -> bytes | None:
+def _read_frame(decompressor: Any, data: memoryview, cpu_clock: CpuClock | None) -> bytes | None:
     """Return the content of `data` if that is exactly one frame within the limits."""
     size = len(data)
-    deadline_s = thread_time() + MAX_CPU_S if size > STEP_BYTES else 0.0
+    deadline_s = cpu_clock() + MAX_CPU_S if cpu_clock is not None and size > STEP_BYTES else 0.0
     pieces = []
     remaining = MAX_BYTES
     position = 0
@@ -87,19 +95,18 @@ def _read_frame(decompressor: Any, data: memoryview) -> bytes | None:
             return None
         if position >= size:
             return b"".join(pieces) if decompressor.eof and not decompressor.unused_data else None
-        if decompressor.eof or thread_time() > deadline_s:
+        if decompressor.eof or (cpu_clock is not None and cpu_clock() > deadline_s):
             return None
 
 
-def _snappy(data: memoryview) -> Buffer | None:
+def _snappy_into(data: memoryview, output: memoryview) -> int | None:
     import cramjam  # noqa: PLC0415
 
-    output = _scratch().output
     position = len(XERIAL_HEADER)
     filled = 0
     try:
         if data[:position] != XERIAL_HEADER:
-            return output[: cramjam.snappy.decompress_raw_into(data, output)]
+            return cramjam.snappy.decompress_raw_into(data, output)
         for _ in range(MAX_BLOCKS):
             start = position + 4
             position = start + int.from_bytes(data[position:start], "big")
@@ -107,21 +114,7 @@ def _snappy(data: memoryview) -> Buffer | None:
                 return None
             filled += cramjam.snappy.decompress_raw_into(data[start:position], output[filled:])
             if position == len(data):
-                return output[:filled]
+                return filled
     except cramjam.DecompressionError:
         return None
     return None
-
-
-def _lz4(data: memoryview) -> Buffer | None:
-    output = _scratch().output
-    size = lz4_frames.decompress_into(data, output, MAX_BLOCKS)
-    return None if size is None else output[:size]
-
-
-_DECOMPRESS: dict[int, Callable[[memoryview], Buffer | None]] = {
-    Codec.GZIP: _gzip,
-    Codec.SNAPPY: _snappy,
-    Codec.LZ4: _lz4,
-    Codec.ZSTD: _zstd,
-}

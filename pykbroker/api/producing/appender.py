@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from time import thread_time
 from typing import NamedTuple
 
 from pykbroker.api.context import Context
@@ -104,7 +105,9 @@ class Appender:
             return self.write(topic, partition, records, header, None)
         now_ms = ctx.broker.clock.now_ms()
         try:
-            checked = validate_batch(records, header, partition.log.rules, CLIENT, now_ms, is_inline=True)
+            checked = validate_batch(
+                records, header, partition.log.rules, CLIENT, now_ms, is_inline=True, cpu_clock=thread_time
+            )
         except SlowValidation:
             return self._defer(topic, partition, records, header)
         except ApiError:

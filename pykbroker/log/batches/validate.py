@@ -56,7 +56,7 @@ from wire.records.batch import (
     CorruptBatch,
     InvalidRecord,
 )
-from wire.records.bounded import decompress_bounded
+from wire.records.bounded import CpuClock, decompress_bounded
 from wire.records.compression import (
     TooLarge,
     compress_pieces,
@@ -181,6 +181,7 @@ def validate_batch(
     limit: int | None = None,
     check_cancelled: Callable[[], None] | None = None,
     is_inline: bool = False,
+    cpu_clock: CpuClock | None = None,
 ) -> ValidatedBatch:
     """Validate one batch from a producer or a coordinator. `header` is the result of `header_of`.
 
@@ -189,6 +190,7 @@ def validate_batch(
             and the caller can try again with a higher one.
         check_cancelled: Called regularly while records are decompressed. It can raise an exception to end that.
         is_inline: The caller is the event loop.
+        cpu_clock: With it, a batch also counts as slow if its decompression takes long.
 
     Raises:
         ApiError: The batch is invalid. The code is the one that Kafka returns.
@@ -244,7 +246,7 @@ def validate_batch(
     data: Buffer | None = body  # the decompressed records, or None if they must be read as a stream
     if codec and (needs_summary or needs_parsing):
         # A batch reaches a worker thread only after the event loop has tried this.
-        data = decompress_bounded(codec, body) if limit is None else None
+        data = decompress_bounded(codec, body, cpu_clock) if limit is None else None
         needs_summary = needs_summary or data is None or len(data) > rules.max_record_bytes
     if needs_parsing and not needs_summary and data is not None:
         try:

@@ -54,7 +54,7 @@ def test_ordinary_compressed_batch_is_decompressed_once_without_a_task(
 ) -> None:
     decompress = Mock(wraps=bounded.decompress_bounded)
     monkeypatch.setattr("pykbroker.log.batches.validate.decompress_bounded", decompress)
-    monkeypatch.setattr("pykbroker.log.batches.validate.RecordSlices", None)
+    monkeypatch.setattr("wire.records.slices.decompress_pieces", None)
     monkeypatch.setattr(bounded, "MAX_CPU_S", math.inf)
     broker.set_topics(
         topic("t"),
@@ -67,6 +67,17 @@ def test_ordinary_compressed_batch_is_decompressed_once_without_a_task(
     for name in "tuv":
         assert only_partition(produce(broker, (name, 0, records))).error_code == 0
     assert decompress.call_count == 3
+
+
+async def test_batch_that_takes_long_to_decompress_is_validated_off_the_event_loop(
+    broker: StorageBroker, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("pykbroker.api.producing.appender.thread_time", iter(range(100)).__next__)
+    broker.set_topics(topic("t"))
+    value = seeded_random(1).randbytes(2 * bounded.STEP_BYTES)
+    waiting = produce(broker, ("t", 0, batch(value, codec=Codec.GZIP)))
+    assert isinstance(waiting, Coroutine)
+    assert only_partition(await waiting).error_code == 0
 
 
 async def test_checksum_of_a_huge_record_is_computed_off_the_event_loop(broker: StorageBroker) -> None:

@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import gzip
-import math
-import threading
 import zlib
 
 import cramjam
@@ -36,14 +34,8 @@ WRITERS = {
 }
 
 
-@pytest.fixture(autouse=True)
-def no_time_limit(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(bounded, "MAX_CPU_S", math.inf)
-
-
 def attempt(codec, data):
-    result = decompress_bounded(codec, memoryview(data))
-    return None if result is None else bytes(result)
+    return decompress_bounded(codec, memoryview(data))
 
 
 @pytest.mark.parametrize("writer", WRITERS)
@@ -120,14 +112,11 @@ def test_cpu_time_is_checked_after_each_step(monkeypatch: pytest.MonkeyPatch, co
     data = compress(codec, seeded_random(3).randbytes(10 * STEP_BYTES))
     seconds = iter(range(100))
     monkeypatch.setattr(bounded, "MAX_CPU_S", 2.5)
-    monkeypatch.setattr(bounded, "thread_time", seconds.__next__)
-    assert attempt(codec, data) is None
+    assert decompress_bounded(codec, memoryview(data), seconds.__next__) is None
     assert next(seconds) == 4
 
 
-def test_brokers_in_different_threads_do_not_share_the_output() -> None:
-    first = decompress_bounded(Codec.LZ4, memoryview(compress(Codec.LZ4, b"first")))
-    other = threading.Thread(target=attempt, args=(Codec.LZ4, compress(Codec.LZ4, b"other")))
-    other.start()
-    other.join()
+def test_result_survives_the_next_call() -> None:
+    first = attempt(Codec.LZ4, compress(Codec.LZ4, b"first"))
+    assert attempt(Codec.LZ4, compress(Codec.LZ4, b"other")) == b"other"
     assert first == b"first"

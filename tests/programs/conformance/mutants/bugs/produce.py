@@ -90,7 +90,7 @@ BUGS = (
         symptom="Producers that write compressed batches concurrently sometimes receive each other's offsets.",
         blind=True,
         edits=(
-            Edit(VALIDATE, "decompress_bounded(codec, body) if limit is None else None", "None"),
+            Edit(VALIDATE, "decompress_bounded(codec, body, cpu_clock) if limit is None else None", "None"),
             Edit(
                 APPEND_LOOP,
                 "partition, records = validation.batch\n",
