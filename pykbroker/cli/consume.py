@@ -15,6 +15,7 @@ from pykbroker.cli.decoded_records import decoded_fields, decoded_text, registry
 from pykbroker.cli.options import argument, flag, option
 from pykbroker.client.errors import CommandError, print_notice
 from pykbroker.client.offset_target import parse_target, resolve_target
+from pykbroker.client.read_ends import readable_ends
 from pykbroker.client.record_receiver import ConsumedRecord, StandaloneReceiver, TopicSubscription
 from pykbroker.client.topic_lookup import require_topics, with_partitions
 from pykbroker.text.terminal import decode_for_display, escape_line, escape_lines
@@ -62,7 +63,7 @@ def consume(
         raise CommandError(f"topic {topic} has no partition {unknown[0]}; it has {existing}")
     if partitions:
         topics = [with_partitions(topics[0], partitions)]
-    ranges = resolve_target(cluster, topics, target, None, committed)
+    ranges = resolve_target(cluster, topics, target, None, readable_ends(cluster, topics, committed))
     by_partition = {number: span for (_, number), span in ranges.items()}
     leaderless = [f"{topic}-{number}" for number in partitions or existing if number not in by_partition]
     if leaderless and partitions:

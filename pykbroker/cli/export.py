@@ -16,16 +16,18 @@ from pykbroker.cli.progress import Progress
 from pykbroker.cli.tables import print_rows
 from pykbroker.client.errors import CommandError, print_notice
 from pykbroker.client.offset_target import parse_target, resolve_target
+from pykbroker.client.read_ends import ReadableEnds, readable_ends, require_stable
 from pykbroker.client.record_files.atomic_files import atomic_paths, is_stream
 from pykbroker.client.record_files.parquet_file import ParquetFile
 from pykbroker.client.record_files.segment_files import SegmentFiles
 from pykbroker.client.record_reader import RecordReader
-from pykbroker.client.topic_lookup import require_topics
+from pykbroker.client.topic_lookup import require_topics, select_partitions
 from pykbroker.text.words import pluralize
 from wire.records.json_lines import to_json_line
 
 if TYPE_CHECKING:
     from pykbroker.registry.values.client import RegistryClient
+    from wire.messages.metadata import MetadataResponseTopic
 
     ExportFile: TypeAlias = "JsonLinesFile | ParquetFile | SegmentFiles"
 
@@ -113,7 +115,9 @@ def export(
     """
     file_format, paths = plan_files(target, format, topics)
     schemas = registry_client(registry) if file_format == "jsonl" else None
-    ranges = resolve_ranges(cluster, topics, start, until, partitions, not uncommitted)
+    metadata = [select_partitions(topic, partitions) for topic in require_topics(cluster, topics)]
+    ends = readable_ends(cluster, metadata)
+    ranges = resolve_ranges(cluster, metadata, start, until, ends)
     if dry_run:
         rows = [
             {"topic": topic, "partition": number, "first_offset": begin, "end_offset": end}
@@ -122,6 +126,7 @@ def export(
         ]
         print_rows(rows, "table")
         print_notice("Nothing was written.")
+        ends.require_certain("the end offsets may be too low")
         return
     for topic, topic_ranges in ranges.items():
         path = paths.get(topic)
@@ -137,17 +142,30 @@ def export(
                 )
         elif path is not None and os.path.exists(path) and not is_stream(path):
             confirm(f"{path} already exists and will be replaced. Continue?", yes)
+    if not uncommitted:
+        require_stable(
+            cluster,
+            {
+                (topic, number): end
+                for topic, topic_ranges in ranges.items()
+                for number, (begin, end) in topic_ranges.items()
+                if begin < end
+            },
+        )
+    # Segments have the batches and markers of all transactions, and `import` skips the aborted ones.
+    committed_only = not uncommitted and file_format != "segments"
     for topic, topic_ranges in ranges.items():
         try:
             with export_file(
                 file_format, target, paths.get(topic), topic, topic_ranges, not uncommitted, schemas
             ) as file:
-                count = copy_records(cluster, topic, topic_ranges, file, not uncommitted)
+                count = copy_records(cluster, topic, topic_ranges, file, committed_only)
         except (KeyboardInterrupt, SystemExit):
             print_notice(f"Interrupted: {topic} was not exported.")
             raise
         destination = f" to {paths.get(topic, target)}" if target != "-" else ""
         print_notice(f"{pluralize(count, 'record')} exported from {topic}{destination}")
+    ends.require_certain("the export may be incomplete")
 
 
 def plan_files(target: str, given: str | None, topics: Sequence[str]) -> tuple[str, dict[str, str]]:
@@ -175,23 +193,21 @@ def partition_directories(target: str, topic: str, partitions: Ranges) -> dict[i
 
 def resolve_ranges(
     cluster: Cluster,
-    topics: Sequence[str],
+    metadata: Sequence[MetadataResponseTopic],
     start: str,
     until: str,
-    partitions: Sequence[int],
-    committed_only: bool,
+    readable: ReadableEnds,
 ) -> dict[str, Ranges]:
-    metadata = require_topics(cluster, topics)
-    begins = resolve_target(cluster, metadata, parse_target(start, "--from"), None, committed_only)
-    ends = resolve_target(cluster, metadata, parse_target(until, "--until"), None, committed_only)
+    begins = resolve_target(cluster, metadata, parse_target(start, "--from"), None, readable)
+    ends = resolve_target(cluster, metadata, parse_target(until, "--until"), None, readable)
     ranges: dict[str, Ranges] = {}
     for topic in metadata:
         name = topic.name or ""
-        available = {number for topic_name, number in begins if topic_name == name}
-        numbers = partitions or [each.partition_index for each in topic.partitions]
+        available = {number for topic_name, number in begins.keys() & ends.keys() if topic_name == name}
+        numbers = [each.partition_index for each in topic.partitions]
         if missing := sorted(set(numbers) - available):
             raise CommandError(
-                f"topic {name} has no partition {missing[0]} with a leader; it has {sorted(available)}"
+                f"{name}-{missing[0]} has no leader that can be read; --partition exports the others"
             )
         ranges[name] = {
             number: Range(

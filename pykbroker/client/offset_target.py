@@ -15,6 +15,7 @@ from pykbroker.machine.clock import SystemClock
 from pykbroker.text.times import EXAMPLE, AmbiguousTime, parse_time
 
 if TYPE_CHECKING:
+    from pykbroker.client.read_ends import ReadableEnds
     from wire.messages.metadata import MetadataResponseTopic
 
 KEYWORDS = {"earliest": EARLIEST, "beginning": EARLIEST, "latest": LATEST, "end": LATEST}
@@ -89,18 +90,17 @@ def resolve_target(
     topics: Sequence[MetadataResponseTopic],
     target: Target,
     current: Mapping[TopicPartition, int] | None,
-    committed_only: bool = False,
+    ends: ReadableEnds | None = None,
 ) -> dict[TopicPartition, OffsetRange]:
     """Resolve a target in each partition that has a leader.
 
     Args:
         current: The offsets from which a shift counts. For other partitions it counts from the end.
-        committed_only: Use the last stable offset as the end.
+        ends: The ends for a command that only reads. Without them, an unknown high watermark is an error.
     """
-    first, end = (
-        list_offsets(cluster, topics, EARLIEST),
-        list_offsets(cluster, topics, LATEST, committed_only),
-    )
+    first = list_offsets(cluster, topics, EARLIEST)
+    end = list_offsets(cluster, topics, LATEST) if ends is None else ends.offsets
+    end = {tp: offset for tp, offset in end.items() if tp in first}
     target = disambiguate(target, end)
     offsets: Mapping[TopicPartition, int] = {}
     if target.offset is not None:
@@ -116,7 +116,8 @@ def resolve_target(
     elif target.time == EARLIEST:
         offsets = first
     elif target.time is not None and target.time != LATEST:
-        later = list_offsets(cluster, topics, target.time)
+        # A leader that does not know its high watermark returns an error in place of "no such record".
+        later = list_offsets(cluster, topics, target.time, skip_errors=bool(ends and ends.uncertain))
         offsets = {tp: offset for tp, offset in later.items() if offset >= 0}
     ranges = {}
     for tp, last in end.items():

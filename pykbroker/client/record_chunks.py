@@ -9,6 +9,8 @@ from wire.records.batch import read_header
 from wire.records.compression import MAX_LIMIT
 from wire.records.record import Record, read_records
 
+RECORD_OVERHEAD_BYTES = 20  # an estimate of the bytes around the key and the value
+
 
 class RecordChunk(NamedTuple):
     """Consecutive records of one partition.
@@ -31,14 +33,29 @@ class RecordChunk(NamedTuple):
     is_aborted: bool = False
 
     @property
-    def first_timestamp(self) -> int:
-        return self.records[0].timestamp if self.records else read_header(self.batch or b"").base_timestamp
+    def size(self) -> int:
+        """The bytes of the batch, or else an estimate of the records' bytes without compression."""
+        return sum(map(estimated_size, self.decode())) if self.batch is None else len(self.batch)
+
+    def has_record_before(self, time_ms: int) -> bool:
+        """Return whether a record has an earlier timestamp. Of an undecoded batch, only the first and the latest count."""
+        if self.records is not None:
+            return any(0 <= record.timestamp < time_ms for record in self.records)
+        header = read_header(self.batch or b"")
+        return 0 <= header.base_timestamp < time_ms or 0 <= header.max_timestamp < time_ms
 
     def decode(self) -> Sequence[Record]:
         """Return the records, decoding the batch if necessary. Raise InvalidRecord or CorruptBatch."""
         if self.records is not None:
             return self.records
         return read_records(self.batch or b"", limit=MAX_LIMIT)
+
+
+def estimated_size(record: Record) -> int:
+    size = RECORD_OVERHEAD_BYTES + len(record.key or b"") + len(record.value or b"")
+    for name, value in record.headers:
+        size += RECORD_OVERHEAD_BYTES + len(name) + len(value or b"")
+    return size
 
 
 def to_chunks(

@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 from pykbroker.client.cluster import RETRY_BACKOFF_S, Cluster
 from pykbroker.client.errors import BrokerUnavailable, CommandError, NotFound, broker_error, error_of
-from pykbroker.client.topic_lookup import EARLIEST, list_offsets, require_topics
+from pykbroker.client.topic_lookup import EARLIEST, current_metadata, list_offsets, require_topics
 from pykbroker.machine import system
 from pykbroker.machine.clock import SystemClock
 from wire.errors import ErrorCode, WireError
@@ -52,6 +52,19 @@ class FetchedBatches(NamedTuple):
     aborted: Sequence[tuple[int, int]]
 
 
+class RecordsDeleted(CommandError):
+    """Retention or DeleteRecords has removed the offsets from `begin` up to `end` before they were read."""
+
+    def __init__(self, topic: str, partition: int, begin: int, end: int) -> None:
+        super().__init__(
+            f"{topic}-{partition}: the offsets {begin} to {end - 1} were deleted before they could be read;"
+            " try again, with a longer retention if that has deleted them"
+        )
+        self.partition = partition
+        self.begin = begin
+        self.end = end
+
+
 class RecordReader:
     """Reads partitions of one topic.
 
@@ -59,6 +72,7 @@ class RecordReader:
         positions: The next offset to read in each partition. The attribute advances with each fetch.
         ends: The offset at which to stop in each partition, or None to read forever.
         committed_only: Skip the records of open and aborted transactions.
+        skips_deleted: Continue at the log start offset if it overtakes the reader, instead of raising RecordsDeleted.
     """
 
     def __init__(
@@ -68,12 +82,14 @@ class RecordReader:
         positions: Mapping[int, int],
         ends: Mapping[int, int] | None,
         committed_only: bool = False,
+        skips_deleted: bool = False,
     ) -> None:
         self._cluster = cluster
         self._topic = topic
         self.positions = dict(positions)
         self._ends = None if ends is None else dict(ends)
         self._committed_only = committed_only
+        self._skips_deleted = skips_deleted
         self._leaders: dict[int, int] = {}
         self._topic_id = NO_TOPIC_ID
         self._clock = SystemClock()
@@ -148,7 +164,10 @@ class RecordReader:
             row.error_code == ErrorCode.OFFSET_OUT_OF_RANGE
             and (first := self._first_offset(number)) > fetch_offset
         ):
-            self.positions[number] = first  # The earlier records have been deleted meanwhile.
+            if not self._skips_deleted:
+                end = first if self._ends is None else min(first, self._ends[number])
+                raise RecordsDeleted(self._topic, number, fetch_offset, end)
+            self.positions[number] = first
             return FetchedBatches(number, first, b"", ())
         if row.error_code:
             raise broker_error(
@@ -163,7 +182,9 @@ class RecordReader:
         return FetchedBatches(number, fetch_offset, data, aborted)
 
     def _first_offset(self, number: int) -> int:
-        offsets = list_offsets(self._cluster, require_topics(self._cluster, [self._topic]), EARLIEST)
+        offsets = list_offsets(
+            self._cluster, current_metadata(self._cluster, [(self._topic, number)]), EARLIEST
+        )
         return offsets.get((self._topic, number), -1)
 
     def _visible_records(self, fetched: FetchedBatches) -> Iterator[FetchedRecord]:

@@ -18,7 +18,7 @@ from pykbroker.client.errors import (
     broker_error,
     error_of,
 )
-from pykbroker.client.record_chunks import RecordChunk
+from pykbroker.client.record_chunks import RecordChunk, estimated_size
 from pykbroker.client.topic_lookup import require_topics
 from wire.errors import ErrorCode
 from wire.messages.init_producer_id import InitProducerIdRequest, InitProducerIdResponse
@@ -31,7 +31,6 @@ REQUEST_TIMEOUT_MS = 20_000  # shorter than the connection's response timeout
 ACKS_ALL = -1
 NO_LEADER = ErrorCode.NOT_LEADER_OR_FOLLOWER, ErrorCode.LEADER_NOT_AVAILABLE
 BATCH_BYTES = 512 * 1024
-RECORD_OVERHEAD_BYTES = 20  # an estimate of the bytes around the key and the value
 
 
 class BatchTooLarge(CommandError):
@@ -171,10 +170,7 @@ def split_batches(records: Sequence[Record]) -> list[list[Record]]:
     result: list[list[Record]] = [[]]
     size = 0
     for record in records:
-        record_size = RECORD_OVERHEAD_BYTES + len(record.key or b"") + len(record.value or b"")
-        record_size += sum(
-            RECORD_OVERHEAD_BYTES + len(name) + len(value or b"") for name, value in record.headers
-        )
+        record_size = estimated_size(record)
         if size + record_size > BATCH_BYTES and result[-1]:
             result.append([])
             size = 0

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 from pykbroker.client import TopicPartition
 from pykbroker.client.cluster import Cluster, attempts
-from pykbroker.client.errors import NotFound, broker_error
+from pykbroker.client.errors import CommandError, NotFound, broker_error
 from pykbroker.core.cluster.topics import invalid_topic_name
 from pykbroker.text.words import closest_name
 from wire.errors import ErrorCode
@@ -83,6 +83,20 @@ def with_partitions(topic: MetadataResponseTopic, numbers: Collection[int]) -> M
     return selected
 
 
+def select_partitions(topic: MetadataResponseTopic, numbers: Collection[int]) -> MetadataResponseTopic:
+    """Apply the option --partition, which selects all if it is absent. Raise CommandError for an unknown partition."""
+    existing = sorted(each.partition_index for each in topic.partitions)
+    if unknown := sorted(set(numbers).difference(existing)):
+        raise CommandError(f"topic {topic.name} has no partition {unknown[0]}; it has {existing}")
+    return with_partitions(topic, numbers) if numbers else topic
+
+
+def current_metadata(cluster: Cluster, partitions: Iterable[TopicPartition]) -> list[MetadataResponseTopic]:
+    """Request the metadata of these partitions, and of no others."""
+    by_topic = group_by_topic(partitions)
+    return [with_partitions(each, {*by_topic[each.name or ""]}) for each in require_topics(cluster, by_topic)]
+
+
 def topic_metadata(cluster: Cluster, names: Iterable[str]) -> dict[str, MetadataResponseTopic]:
     """Return the metadata of topics without creating any. An entry may have an error code."""
     topics = [MetadataRequestTopic(name=name) for name in names]
@@ -138,17 +152,8 @@ def list_offsets(
         committed_only: LATEST means the last stable offset.
         skip_errors: Also omit the partitions for which the leader returns an error, without a retry.
     """
-    entries: dict[TopicPartition, ListOffsetsPartitionResponse] = {}
-    moved: dict[str, list[int]] = {}
-    for _ in attempts():
-        if moved:
-            topics = [
-                with_partitions(each, moved[each.name or ""]) for each in require_topics(cluster, moved)
-            ]
-        entries |= list_offsets_entries(cluster, topics, time, committed_only)
-        moved = group_by_topic(key for key, row in entries.items() if row.error_code in ELECTION_ERRORS)
-        if skip_errors or not moved:
-            break
+    request_entries = list_offsets_entries if skip_errors else settled_offset_entries
+    entries = request_entries(cluster, topics, time, committed_only)
     offsets = {}
     for (name, number), row in entries.items():
         if not row.error_code:
@@ -181,6 +186,22 @@ def offset_bounds(
         list_offsets(cluster, topics, EARLIEST, skip_errors=skip_errors),
         list_offsets(cluster, topics, LATEST, skip_errors=skip_errors),
     )
+
+
+def settled_offset_entries(
+    cluster: Cluster, topics: Sequence[MetadataResponseTopic], time: int, committed_only: bool = False
+) -> dict[TopicPartition, ListOffsetsPartitionResponse]:
+    """Like `list_offsets_entries`, but retry for the partitions whose leader has just changed."""
+    entries: dict[TopicPartition, ListOffsetsPartitionResponse] = {}
+    moved: list[TopicPartition] = []
+    for _ in attempts():
+        if moved:
+            topics = current_metadata(cluster, moved)
+        entries |= list_offsets_entries(cluster, topics, time, committed_only)
+        moved = [tp for tp, row in entries.items() if row.error_code in ELECTION_ERRORS]
+        if not moved:
+            break
+    return entries
 
 
 def list_offsets_entries(

@@ -172,7 +172,7 @@ class StoreReader:
             logger.warning("Topic %s was recreated or truncated; the schema registry reloads it", self.topic)
             self._reset()
         self.end, self.failure, self._has_fatal_error = end, None, False
-        reader = RecordReader(cluster, self.topic, {0: self.position}, ends=None)
+        reader = RecordReader(cluster, self.topic, {0: self.position}, ends=None, skips_deleted=True)
         while not self._is_stopped:
             with self._progress:
                 self._progress.notify_all()

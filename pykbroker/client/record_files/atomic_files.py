@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import os
 import shutil
+import stat
 from collections.abc import Iterable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 
 from pykbroker.client.errors import CommandError
 from pykbroker.machine.files import DiskFiles
@@ -15,7 +16,8 @@ from pykbroker.machine.files import DiskFiles
 def atomic_paths(*paths: str) -> Iterator[list[str]]:
     """Yield temporary paths for files or directories, and rename them to `paths` on success. Remove them on failure.
 
-    An existing file is replaced only by the rename. An OSError becomes a CommandError.
+    An existing file is replaced only by the rename, and its replacement gets its owner and its mode.
+    An OSError becomes a CommandError.
     """
     if len(paths) == 1 and is_stream(paths[0]):
         with reporting_file_errors(paths[0]):
@@ -26,9 +28,19 @@ def atomic_paths(*paths: str) -> Iterator[list[str]]:
     renamed: list[str] = []
     try:
         with reporting_file_errors(paths[0]):
+            replaced = {
+                part: os.stat(path)
+                for part, path in zip(temporary, targets, strict=True)
+                if os.path.isfile(path)
+            }
+            for part in replaced:
+                remove_paths([part])  # A killed process with the same ID may have left it.
+                os.close(os.open(part, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600))
             yield temporary
             for part in temporary:
                 sync(part)
+            for part, original in replaced.items():
+                copy_permissions(original, part)
             for part, path in zip(temporary, targets, strict=True):
                 DiskFiles().rename(part, path)
                 renamed.append(path)
@@ -37,6 +49,22 @@ def atomic_paths(*paths: str) -> Iterator[list[str]]:
     except BaseException:
         remove_paths(temporary if len(renamed) == len(targets) else [*temporary, *renamed])
         raise
+
+
+def copy_permissions(original: os.stat_result, path: str) -> None:
+    """Give a file the owner, the group and the mode of another one, but never grant access to a different group."""
+    mode = stat.S_IMODE(original.st_mode)
+    current = os.stat(path)
+    if current.st_gid != original.st_gid:
+        try:
+            shutil.chown(path, group=original.st_gid)
+        except OSError:
+            mode &= ~stat.S_IRWXG
+    os.chmod(path, mode)
+    if current.st_uid != original.st_uid:
+        # Only root can give a file away. The user who has written it knows its content anyway.
+        with suppress(OSError):
+            shutil.chown(path, user=original.st_uid)
 
 
 def is_stream(path: str) -> bool:

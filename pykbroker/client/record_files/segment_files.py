@@ -53,7 +53,10 @@ class SegmentFiles:
     """An export to segments, with a directory and an end offset for each partition.
 
     Batches stay unchanged, except that the first one loses the records before the start offset, which may have been deleted.
-    With `completes_transactions`, a partition continues past its end offset until its open transactions have ended.
+
+    With `completes_transactions`, a partition also gets the rest of each transaction that spans its end offset, and no
+    other batch from there. These transactions must have ended (`require_stable`). The reader must not be `committed_only`,
+    because a later transaction that is still open would hide their markers.
     """
 
     def __init__(
@@ -84,8 +87,8 @@ class SegmentFiles:
                 header = read_header(batch)
                 if header.last_offset < fetch_offset:
                     continue
-                if header.base_offset >= self._ends[number] and not open_transactions:
-                    break
+                if header.base_offset >= self._ends[number] and header.producer_id not in open_transactions:
+                    continue
                 if header.base_offset < fetch_offset:
                     batch = without_records_before(fetch_offset, batch, header)
                     header = read_header(batch)

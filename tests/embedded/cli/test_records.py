@@ -155,7 +155,7 @@ def test_only_committed_records_are_consumed(run: Run, broker: Broker) -> None:
 def test_records_deleted_during_a_read_are_handled(run: Run, broker: Broker, tmp_path: Path) -> None:
     broker.produce("orders", "a", "b", "c")
     with Cluster.bootstrap(broker.bootstrap_servers, None) as cluster:
-        reader = RecordReader(cluster, "orders", {0: 0}, {0: 3})
+        reader = RecordReader(cluster, "orders", {0: 0}, {0: 3}, skips_deleted=True)
         plan = {"partitions": [{"topic": "orders", "partition": 0, "offset": 2}]}
         (tmp_path / "plan.json").write_text(json.dumps(plan))
         assert run("kafka-delete-records", "--offset-json-file", str(tmp_path / "plan.json")).code == 0

@@ -50,3 +50,15 @@ def test_failure_in_one_partition_publishes_none(tmp_path: Path) -> None:
     with pytest.raises(CommandError, match="not empty"):
         export()
     assert os.listdir(tmp_path) == ["orders-1"]
+
+
+@pytest.mark.skipif(not hasattr(os, "chown"), reason="needs POSIX")
+@pytest.mark.parametrize("mode", [0o600, 0o640, 0o400])
+def test_replacement_is_never_more_readable_than_the_file(tmp_path: Path, mode: int) -> None:
+    path = tmp_path / "orders.jsonl"
+    path.write_text("old")
+    path.chmod(mode)
+    with atomic_paths(str(path)) as (temporary,):
+        Path(temporary).write_text("new")
+        assert os.stat(temporary).st_mode & 0o077 == 0
+    assert (path.read_text(), path.stat().st_mode & 0o777) == ("new", mode)

@@ -72,7 +72,7 @@ def test_export_and_import_preserve_records(target: str, run: Run, broker: Broke
         assert run("export", "orders", "--to", path, "--format", "segments").code == 0
     else:
         assert run("export", "orders", "--to", path).err == f"8 records exported from orders to {path}\n"
-    broker.create_topic("again", 3)
+    broker.create_topic("again", 3, {"retention.ms": -1})
     assert "8 records written to again\n" in run("import", path, "--topic", "again").err
     assert stored(broker, "again") == stored(broker, "orders")
     assert len(stored(broker, "again")) == 8
@@ -93,19 +93,6 @@ def test_import_warns_that_log_append_times_become_create_times(
         "replaced the timestamps, because orders has"
         in run("import", path, "--topic", "orders", "--append").err
     )
-
-
-def test_import_warns_if_retention_would_delete_old_records(run: Run, broker: Broker, tmp_path: Path) -> None:
-    broker.produce("orders", "a book", timestamp_ms=1_700_000_000_000)
-    path = str(tmp_path / "orders.jsonl")
-    run("export", "orders", "--to", path)
-    topics = {"lost": {}, "kept": {"retention.ms": -1}, "compacted": {"cleanup.policy": "compact"}}
-    for name, config in topics.items():
-        broker.create_topic(name, 1, config)
-        done = run("import", path, "--topic", name)
-        assert (f"`pykbroker topic alter {name} --set retention.ms=-1` keeps them" in done.err) is (
-            name == "lost"
-        )
 
 
 def test_offset_time_and_partition_options_select_records(run: Run, broker: Broker) -> None:

@@ -1,0 +1,140 @@
+"""`export`, `import` and `consume --stop-at-end` succeed only if they have delivered every record."""
+
+from __future__ import annotations
+
+import json
+import os
+import threading
+
+import pytest
+from confluent_kafka import Producer
+
+from pykbroker.client import read_ends
+from pykbroker.client.record_files.segment_files import read_segments
+from pykbroker.client.record_reader import RecordReader
+from tests.support.waiting import DEADLINE_S
+
+OLD_MS = 1_700_000_000_000
+
+
+def open_transaction(broker, name, value):
+    producer = Producer(broker.client_settings() | {"transactional.id": name, "log_level": 0})
+    producer.init_transactions(DEADLINE_S)
+    producer.begin_transaction()
+    producer.produce("orders", value)
+    producer.flush(DEADLINE_S)
+    return producer
+
+
+def values(lines):
+    return [json.loads(line)["value"] for line in lines.splitlines()]
+
+
+def before_first_call(monkeypatch, owner, name, action):
+    original = getattr(owner, name)
+
+    def replacement(*arguments):
+        monkeypatch.setattr(owner, name, original)
+        action()
+        return original(*arguments)
+
+    monkeypatch.setattr(owner, name, replacement)
+
+
+@pytest.mark.slower
+def test_export_names_the_transaction_that_hides_records(run, broker, tmp_path, monkeypatch):
+    monkeypatch.setattr(read_ends, "TRANSACTION_WAIT_MS", 0)
+    broker.produce("orders", "first")
+    producer = open_transaction(broker, "slow", "open")
+    broker.produce("orders", "last")
+    done = run("export", "orders", "--to", str(tmp_path / "orders.jsonl"))
+    assert done.code == 1
+    assert "orders-0: transaction slow is still open, and hides the offsets 1 to 2" in done.err
+    assert not (tmp_path / "orders.jsonl").exists()
+    assert values(run("export", "orders", "--to", "-", "--until", "1").out) == ["first"]
+    assert values(run("export", "orders", "--to", "-", "--uncommitted").out) == ["first", "open", "last"]
+    producer.abort_transaction(DEADLINE_S)
+
+
+@pytest.mark.slower
+@pytest.mark.parametrize("file_format", ["jsonl", "segments"])
+def test_export_waits_only_for_the_transactions_before_its_end(
+    run, broker, tmp_path, monkeypatch, file_format
+):
+    broker.produce("orders", "first")
+    producers = [open_transaction(broker, "early", "early")]
+    broker.produce("orders", "last")
+
+    def overlap():
+        producers.append(open_transaction(broker, "late", "late"))
+        producers[0].commit_transaction(DEADLINE_S)
+
+    before_first_call(monkeypatch, read_ends, "last_stable_offsets", overlap)
+    path = tmp_path / "exported"
+    assert run("export", "orders", "--to", str(path), "--format", file_format).code == 0
+    if file_format == "jsonl":
+        assert values(path.read_text()) == ["first", "early", "last"]
+    else:
+        chunks = list(read_segments(str(path), "orders"))
+        assert [chunk.is_aborted for chunk in chunks] == [False] * 3
+        assert [chunk.decode()[0].value for chunk in chunks] == [b"first", b"early", b"last"]
+    producers[1].abort_transaction(DEADLINE_S)
+
+
+def delete_before(run, tmp_path, offset):
+    plan = {"partitions": [{"topic": "orders", "partition": 0, "offset": offset}]}
+    (tmp_path / "plan.json").write_text(json.dumps(plan))
+    assert run("kafka-delete-records", "--offset-json-file", str(tmp_path / "plan.json")).code == 0
+
+
+@pytest.mark.parametrize("file_format", ["jsonl", "segments"])
+def test_export_names_the_records_that_are_deleted_meanwhile(run, broker, tmp_path, monkeypatch, file_format):
+    broker.produce("orders", "a", "b", "c")
+    before_first_call(monkeypatch, RecordReader, "fetch", lambda: delete_before(run, tmp_path, 2))
+    done = run("export", "orders", "--to", str(tmp_path / "out") + "/", "--format", file_format)
+    assert done.code == 1
+    assert "orders-0: the offsets 0 to 1 were deleted before they could be read" in done.err
+    assert not os.listdir(tmp_path / "out")
+
+
+@pytest.mark.parametrize("options", [[], ["--by-key"], ["--dry-run"]])
+@pytest.mark.parametrize("file_format", ["jsonl", "segments"])
+def test_import_refuses_records_that_retention_would_delete(run, broker, tmp_path, file_format, options):
+    broker.produce("orders", "new")
+    broker.produce("orders", "old", timestamp_ms=OLD_MS)
+    path = str(tmp_path / "exported")
+    run("export", "orders", "--to", path, "--format", file_format)
+    broker.create_topic("copy")
+    done = run("import", path, "--topic", "copy", *options)
+    assert done.code == 1
+    assert "`pykbroker topic alter copy --set retention.ms=-1` first, or give --allow-expired" in done.err
+    assert not broker.records("copy")
+    assert run("import", path, "--topic", "copy", "--allow-expired", *options).code == 0
+
+
+@pytest.mark.parametrize(
+    ("config", "refused"),
+    [
+        ({}, "retention.ms"),
+        ({"cleanup.policy": "compact,delete"}, "retention.ms"),
+        ({"retention.ms": -1, "retention.bytes": 50}, "retention.bytes"),
+        ({"retention.ms": -1, "retention.bytes": 5000}, None),
+        ({"cleanup.policy": "compact"}, None),
+        ({"message.timestamp.type": "LogAppendTime"}, None),
+    ],
+)
+def test_import_from_standard_input_follows_the_topics_limits(run, broker, config, refused):
+    broker.create_topic("orders", config=config)
+    line = json.dumps({"key": "1", "value": "x" * 100, "timestamp": OLD_MS})
+    done = run("import", "-", "--topic", "orders", stdin=line.encode())
+    assert (done.code, len(broker.records("orders"))) == ((1, 0) if refused else (0, 1))
+    assert refused is None or f"--set {refused}=-1" in done.err
+
+
+@pytest.mark.skipif(not hasattr(os, "mkfifo"), reason="needs POSIX")
+def test_import_reads_a_named_pipe_once(run, broker, tmp_path):
+    broker.create_topic("orders")
+    path = tmp_path / "pipe"
+    os.mkfifo(path)
+    threading.Thread(target=path.write_text, args=['{"value": "a book"}\n'], daemon=True).start()
+    assert run("import", str(path), "--topic", "orders").err == "1 record written to orders\n"
