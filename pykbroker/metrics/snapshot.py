@@ -177,7 +177,7 @@ async def collect_snapshot(broker: Services) -> MetricsSnapshot:
 def min_isr_margin(partition: Partition) -> int:
     if not partition.is_leader:
         return 1
-    return len(partition.isr) - min(partition.settings.min_insync_replicas, len(partition.replicas))
+    return len(partition.isr) - partition.min_isr
 
 
 def open_replica(broker: Services, topic: str, index: int) -> Partition | None:

@@ -6,6 +6,8 @@ reads the metadata store when it registers. Kafka's controller omits partitions 
 clients see them as leaderless. A local replica that the request assigns only to other brokers is deleted, if its leader
 epoch is not newer and the metadata store agrees.
 
+A request without partitions can instead announce planned leader changes (server/peers/planned_change_tag.py).
+
 Versions: those that Kafka 3.9 sends, including with an old inter.broker.protocol.version. v8 can mark the request as
 full (KIP-866). Topics that it omits are then removed.
 
@@ -23,6 +25,7 @@ from pykbroker.core.replication.replica_commands import ReplicaCommands
 from pykbroker.server.cluster.stored_topics import topic_configs
 from pykbroker.server.partitions.local_commands import reassigned_replicas
 from pykbroker.server.peers.eligible_tag import with_tagged_eligible
+from pykbroker.server.peers.planned_change_tag import planned_change_tag, tagged_changes
 from wire.messages.update_metadata import (
     UpdateMetadataRequest,
     UpdateMetadataResponse,
@@ -36,6 +39,10 @@ FULL = 2
 async def handle(ctx: Context, request: UpdateMetadataRequest) -> UpdateMetadataResponse:
     await check_controller_request(ctx, request)
     broker = ctx.broker
+    if changes := tagged_changes(request.unknown_tags):
+        lagging = await broker.replicas.yield_leaderships(changes)
+        return UpdateMetadataResponse(unknown_tags=planned_change_tag(lagging))
+
     async with broker.controller.hold() as image:
         await check_controller_request(ctx, request)
         if broker.controller.active and request.controller_id == broker.id:

@@ -22,10 +22,12 @@ from pykbroker.partition_ids import TopicPartition
 from pykbroker.program_log import get_logger
 from pykbroker.server.peers.control_requests import UPDATE_METADATA, ControlHeader, update_metadata
 from pykbroker.server.peers.peer import Peer
+from wire.messages.update_metadata import UpdateMetadataResponse
 
 logger = get_logger(__name__)
 
 PROBE_TIMEOUT_S = 1.0  # The replacement of dead leaders waits for this.
+MAX_BORROWED_S = 1.5  # A longer wait gets its own connection.
 MAX_RESPONSE_S = 10.0  # A broker that needs longer to connect and respond is never confirmed.
 
 Connect = Callable[[BrokerImage], "Peer | None"]
@@ -72,7 +74,7 @@ class LivenessCheck:
             own_s = needed_s.get(broker.id, 0.0)
             if needed_s:  # Ask faster brokers later, so that no response is old when the last one arrives.
                 await trio.sleep(max(needed_s.values()) - own_s)
-            if await self._responds(broker, timeout_s + own_s):
+            if await self.request(broker, timeout_s + own_s) is not None:
                 times[broker.id] = trio.current_time() - started
 
         async with trio.open_nursery() as nursery:
@@ -81,21 +83,26 @@ class LivenessCheck:
                     nursery.start_soon(measure, broker)
         return times
 
-    async def _responds(self, broker: BrokerImage, timeout_s: float) -> bool:
-        borrowed = self._open_connection(broker) if timeout_s <= PROBE_TIMEOUT_S else None
+    async def request(
+        self, broker: BrokerImage, timeout_s: float, tags: dict[int, bytes] | None = None
+    ) -> UpdateMetadataResponse | None:
+        """Send one probe with these tagged fields, and return the response if the broker accepts it in time."""
+        borrowed = self._open_connection(broker) if timeout_s <= MAX_BORROWED_S else None
         peer = borrowed or self._connect(broker)
         if peer is None:
-            return False
+            return None
         image = self._image
         header: ControlHeader = {
             "controller_id": image.controller_id,
             "controller_epoch": image.controller_epoch,
             "broker_epoch": broker.epoch,
         }
+        request = update_metadata(header, image, image)
+        request.unknown_tags = tags
         try:
             with trio.move_on_after(timeout_s):  # This includes the wait for a ping's response.
-                response = await peer.request(UPDATE_METADATA, update_metadata(header, image, image))
-                return not response.error_code
+                response = await peer.request(UPDATE_METADATA, request)
+                return None if response.error_code else response
             logger.debug("Broker %d did not respond to a liveness check within %g s", broker.id, timeout_s)
         except OSError as error:
             logger.debug("Broker %d did not respond to a liveness check: %s", broker.id, error)
@@ -103,4 +110,4 @@ class LivenessCheck:
             # The pings may have ended meanwhile, and would then not close a borrowed connection.
             if peer is not self._open_connection(broker):
                 await peer.aclose()
-        return False
+        return None

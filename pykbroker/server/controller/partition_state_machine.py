@@ -5,7 +5,8 @@ election or reassignment. core/controller makes the decisions, and its leader_el
 
 A change is decided on the metadata image under the writer's lock. It is written with one SetData per partition,
 conditional on the version in the image, and only then becomes the new image. Every method that writes raises ApiError
-if the write fails or this broker is not the controller.
+if the write fails or this broker is not the controller. An election or a reassignment replaces a running leader only
+after that leader has yielded (planned_changes.py).
 
 Kafka counterparts: PartitionStateMachine, ReplicaStateMachine, KafkaController (processAlterPartition,
 onPartitionReassignment).
@@ -63,6 +64,13 @@ from pykbroker.server.cluster.cluster_writer import ClusterWriter
 from pykbroker.server.cluster.image_loading import state_write, stored_partitions
 from pykbroker.server.cluster.liveness_check import LivenessCheck
 from pykbroker.server.cluster.pipelined import map_concurrently
+from pykbroker.server.controller.planned_changes import (
+    Outcome,
+    SuccessorLags,
+    YieldLocally,
+    prepare_leader_changes,
+    repeat_while_lagging,
+)
 from wire.errors import ErrorCode
 from zk.operations import SetData, Step
 
@@ -97,6 +105,7 @@ class PartitionStateMachine:
         writer: ClusterWriter,
         unclean: Callable[[TopicImage], bool],
         voters: Callable[[], Collection[int | None]],
+        yield_locally: YieldLocally,
     ) -> None:
         """`unclean` returns whether a topic allows unclean leader elections, and `voters` the voters' node IDs."""
         self._writer = writer
@@ -106,6 +115,7 @@ class PartitionStateMachine:
         self._has_deferred = trio.Event()
         self.allows_unclean = unclean
         self._voters = voters
+        self._yield_locally = yield_locally
         self._shutting_down: dict[int, int] = {}  # The brokers in controlled shutdown, with their epochs.
         # The partitions that each of them has handed over in batches.
         self._handed_over: dict[int, set[TopicPartition]] = {}
@@ -453,38 +463,51 @@ class PartitionStateMachine:
         await self._commit(after)
         return after
 
-    async def elect(
-        self, keys: Iterable[TopicPartition], unclean: bool = False
-    ) -> dict[TopicPartition, ApiError | None]:
+    async def elect(self, keys: Iterable[TopicPartition], unclean: bool = False) -> Outcome:
         """Run `elect_requested_leader`, and return an error or None for each partition."""
-        async with self._writer.change_for_client() as image:
-            incarnations = incarnations_of(image.brokers)
 
-            def decide(key: TopicPartition) -> PartitionImage:
-                partition = image.partition(*key)
-                if partition is None:
-                    raise ApiError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, "The partition does not exist.")
-                return elect_requested_leader(partition, incarnations, unclean, image.damaged_replicas(*key))
+        async def attempt(remaining: Iterable[TopicPartition]) -> Outcome:
+            async with self._writer.change_for_client() as image:
+                incarnations = incarnations_of(image.brokers)
 
-            return await self._decide_each(image, keys, decide)
+                def decide(key: TopicPartition) -> PartitionImage:
+                    partition = image.partition(*key)
+                    if partition is None:
+                        raise ApiError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, "The partition does not exist.")
+                    return elect_requested_leader(
+                        partition, incarnations, unclean, image.damaged_replicas(*key)
+                    )
+
+                return await self._decide_each(
+                    image, remaining, decide, ErrorCode.PREFERRED_LEADER_NOT_AVAILABLE
+                )
+
+        return await repeat_while_lagging(keys, attempt)
 
     async def reassign(
         self, requested: Mapping[TopicPartition, Replicas | None], allow_resize: bool = True
-    ) -> dict[TopicPartition, ApiError | None]:
+    ) -> Outcome:
         """Start reassignments, or cancel those whose target is None. Return an error or None for each partition.
 
         `allow_resize` allows a change of the replication factor.
         """
-        async with self._writer.change_for_client():
-            return await self.reassign_locked(requested, allow_resize)
+
+        async def attempt(remaining: Iterable[TopicPartition]) -> Outcome:
+            async with self._writer.change_for_client():
+                return await self.reassign_locked({key: requested[key] for key in remaining}, allow_resize)
+
+        return await repeat_while_lagging(requested, attempt)
 
     async def reassign_locked(
         self, requested: Mapping[TopicPartition, Replicas | None], allow_resize: bool = True
-    ) -> dict[TopicPartition, ApiError | None]:
-        """Like `reassign`, for a caller that holds the writer's lock."""
+    ) -> Outcome:
+        """Like one attempt of `reassign`, for a caller that holds the writer's lock."""
         image = self._writer.image
         outcome = await self._decide_each(
-            image, requested, lambda key: plan_reassignment(image, *key, requested[key], allow_resize)
+            image,
+            requested,
+            lambda key: plan_reassignment(image, *key, requested[key], allow_resize),
+            ErrorCode.INVALID_REPLICA_ASSIGNMENT,
         )
         await self._complete_reassignments({topic for (topic, _), error in outcome.items() if error is None})
         return outcome
@@ -494,9 +517,10 @@ class PartitionStateMachine:
         image: ClusterImage,
         keys: Iterable[TopicPartition],
         decide: Callable[[TopicPartition], PartitionImage],
-    ) -> dict[TopicPartition, ApiError | None]:
+        code_if_lagging: ErrorCode,
+    ) -> Outcome:
         """Write the result of `decide` for each partition, and return an error or None for each."""
-        outcome: dict[TopicPartition, ApiError | None] = {}
+        outcome: Outcome = {}
         decided: dict[str, dict[int, PartitionImage]] = {}
         for key in keys:
             if outcome and len(outcome) % DECISION_BATCH_SIZE == 0:
@@ -506,8 +530,19 @@ class PartitionStateMachine:
                 outcome[key] = None
             except ApiError as error:
                 outcome[key] = error
-        await self._commit(_with_partitions(image, decided))
-        return outcome
+        lagging = await self._commit_planned(_with_partitions(image, decided))
+        return outcome | dict.fromkeys(lagging, SuccessorLags(code_if_lagging))
+
+    async def _commit_planned(self, after: ClusterImage) -> Collection[TopicPartition]:
+        """Like `_commit`, but let the replaced leaders yield first. Return the partitions that are left unchanged."""
+        before = self._writer.image
+        brokers = self._writer.liveness_check(before)
+        lagging = await prepare_leader_changes(before, after, brokers, self._yield_locally)
+        unchanged: dict[str, dict[int, PartitionImage]] = {}
+        for name, index in lagging:
+            unchanged.setdefault(name, {})[index] = before.topics[name].partitions[index]
+        await self._commit(_with_partitions(after, unchanged))
+        return lagging
 
     async def _complete_reassignments(
         self, topics: Iterable[str], living: LivenessCheck | None = None
@@ -538,8 +573,10 @@ class PartitionStateMachine:
         if completed != ready:
             self._defer([(name, each.index) for name, partitions in ready.items() for each in partitions])
         if completed:
-            logger.info("Completed the reassignment of %d partitions", sum(map(len, completed.values())))
-            await self._commit(after)
+            lagging = await self._commit_planned(after)
+            self._defer(lagging)
+            if count := sum(map(len, completed.values())) - len(lagging):
+                logger.info("Completed the reassignment of %d partitions", count)
 
     async def alter_isr(
         self, broker_id: int, broker_epoch: int, requested: Mapping[TopicIdPartition, IsrChange]

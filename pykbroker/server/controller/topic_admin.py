@@ -39,6 +39,7 @@ from pykbroker.server.cluster.cluster_writer import ClusterWriter
 from pykbroker.server.cluster.metadata_cache import MetadataCache
 from pykbroker.server.cluster.pipelined import map_concurrently
 from pykbroker.server.cluster.topic_deletion import DeletedLogs
+from pykbroker.server.peers.planned_change_tag import PlannedChange
 from wire.errors import ErrorCode
 from zk.operations import Create, SetData, Step
 from zk.store import Store
@@ -81,6 +82,9 @@ class LocalLogs(DeletedLogs, Protocol):
 
     def offline_replicas(self) -> Collection[tuple[str, int]]:
         """Return the local replicas that have to leave their ISRs because of a disk failure."""
+
+    async def yield_leaderships(self, changes: Sequence[PlannedChange]) -> Sequence[PlannedChange]:
+        """Prepare these local leaders for their replacement, and return the changes that are not safe yet."""
 
 
 class TopicAdmin:

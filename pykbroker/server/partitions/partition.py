@@ -21,7 +21,7 @@ Invariants:
    ISR is the leader alone, so a committed record is on a second broker or on the disk. An explicit `flush.messages`
    replaces this rule, and requires a flush when that many records are unflushed. The flush begins at once (log_flusher.py).
 3. A produce request with `acks=all` is acknowledged only when its records are committed. The same holds for `acks=1` while
-   the leadership is in doubt, because another leader may be overwriting these offsets. Otherwise `acks=1` waits only
+   the leader is in doubt or yields, because another leader may be overwriting these offsets. Otherwise `acks=1` waits only
    for a flush that an explicit `flush.messages` requires.
 4. A wait for an offset fails if the log was truncated meanwhile, because that offset may now hold another record. It
    survives a new leader epoch of this broker.
@@ -84,6 +84,7 @@ from pykbroker.server.partitions.partition_reads import (
 from pykbroker.server.partitions.replica_options import ReplicaOptions
 from pykbroker.server.partitions.roles import Role
 from pykbroker.server.partitions.waiters import PartitionWaiters
+from pykbroker.server.partitions.yielding import Yielding
 from wire.errors import ErrorCode
 from wire.records.batch import HEADER_SIZE, BatchHeader
 from wire.records.markers import EndMarker, build_marker
@@ -101,7 +102,7 @@ class Partition:
     __slots__ = (  # noqa: RUF023 - in the order of the constructor
         "__weakref__", "topic", "topic_id", "index", "is_internal", "log", "closed", "is_offline",
         "role", "is_leader", "in_doubt", "leader", "leader_epoch", "replicas", "isr", "followers", "high_watermark",
-        "epoch_start_offset", "_uncommitted_bytes",
+        "epoch_start_offset", "_uncommitted_bytes", "adding", "_yielding", "_acknowledged_end",
         "settings", "flush_messages", "_flush_threshold", "is_leader_throttled", "is_follower_throttled",
         "min_isr", "is_under_min_isr", "_logged_isr",
         "waiters", "faults", "flush_status", "broker_id", "clock", "_threads", "options", "_rejected_batches",
@@ -133,12 +134,16 @@ class Partition:
         self.leader = NO_LEADER
         self.leader_epoch = NO_EPOCH
         self.replicas: tuple[int, ...] = ()
+        self.adding: tuple[int, ...] = ()  # The replicas that a reassignment is adding.
         self.isr: tuple[int, ...] = ()
         self.followers: LeaderState | None = None  # Set for a LEADER or SUSPENDED replica that has followers.
         self.high_watermark = log.log_start_offset
         self.epoch_start_offset = 0  # The log end offset at which this replica last became the leader.
         # At least the size of the batches from the high watermark on.
         self._uncommitted_bytes = UNKNOWN_BYTES
+        self._yielding: Yielding | None = None
+        # The records before this offset may have been acknowledged with acks=1, here or by an earlier leader.
+        self._acknowledged_end = 0
 
         # `update_settings` derives these from the topic's settings.
         self.settings = settings
@@ -247,6 +252,7 @@ class Partition:
     def _make_leader(self, image: PartitionImage, is_new_epoch: bool) -> None:
         if not self._keeps_leading(image.leader_epoch):
             self.epoch_start_offset = self.log_end_offset
+            self._acknowledged_end = self.log_end_offset
         self._set_role(Role.LEADER)
         self._set_assignment(image)
         if is_new_epoch:
@@ -277,6 +283,11 @@ class Partition:
         self.followers = None
 
     def _set_assignment(self, image: PartitionImage) -> None:
+        # Only a new leader epoch ends a reassignment. UpdateMetadata and AlterPartition omit the added replicas.
+        if image.adding or image.leader_epoch > self.leader_epoch:
+            self.adding = image.adding
+        if self._yielding is not None and image.leader_epoch > self._yielding.leader_epoch:
+            self._yielding = None
         self.leader = image.leader
         self.leader_epoch = image.leader_epoch
         self.isr = image.isr
@@ -310,6 +321,19 @@ class Partition:
         self.leader = self.broker_id
         self.advance_high_watermark()
         self.waiters.wake_all()
+
+    def yield_leadership(self, leader_epoch: int) -> None:
+        """Acknowledge no uncommitted record in this leader epoch, which the controller is about to end (yielding.py)."""
+        self._yielding = Yielding(leader_epoch, self.clock.monotonic_ms())
+
+    def count_missing_on(self, broker_id: int) -> int:
+        """Return how many of the records that may have been acknowledged with `acks=1` an ISR member may lack."""
+        if self.followers is None:
+            # The controller may already have elected this replica.
+            return 0 if self.is_leader else self.log_end_offset - self.high_watermark
+        follower = self.followers.followers.get(broker_id)
+        fetched = 0 if follower is None else follower.log_end_offset
+        return max(min(self._acknowledged_end, self.log_end_offset) - max(fetched, self.high_watermark), 0)
 
     def doubt_leadership(self) -> None:
         """Record that another leader may have been elected."""
@@ -375,9 +399,11 @@ class Partition:
     def _update_min_isr(self) -> None:
         """Cap `min.insync.replicas` at the number of replicas, and compare the ISR with it.
 
+        Replicas that a reassignment is adding do not count, so a partition keeps its guarantee until the move is complete.
         An emulated release without the cap rejects acks=all, but its high watermark still advances.
         """
-        self.min_isr = min(self.settings.min_insync_replicas, max(1, len(self.replicas)))
+        replication_factor = sum(each not in self.adding for each in self.replicas)
+        self.min_isr = min(self.settings.min_insync_replicas, max(1, replication_factor))
         self.is_under_min_isr = len(self.isr) < self._required_isr
         if self.followers is not None:
             self.followers.min_isr = self.min_isr
@@ -511,7 +537,10 @@ class Partition:
         """Return whether `acks=1` has to wait for more than the append."""
         if self.followers is not None and self.options.session_may_have_expired():
             self.doubt_leadership()  # After a pause of the whole process, no task has noticed the expiry yet.
-        return self.in_doubt or (self.flush_messages > 0 and self.needs_flush)
+        if self._yielding is not None and self._yielding.has_expired(self.clock.monotonic_ms()):
+            self._yielding = None
+            self.waiters.wake_all()
+        return self.in_doubt or self._yielding is not None or (self.flush_messages > 0 and self.needs_flush)
 
     def is_stored(self, offset: int, truncations: int) -> bool:
         """Return whether the records before `offset` may be acknowledged with `acks=1` (invariant 3)."""
@@ -519,7 +548,9 @@ class Partition:
             return True
         if not self.is_leader or self.log.truncations != truncations:
             raise self._not_leader_error()
-        return not (self.flush_messages and self.awaits_flush(offset)) and not self.in_doubt
+        if self.flush_messages and self.awaits_flush(offset):
+            return False
+        return not self.in_doubt and self._yielding is None
 
     def awaits_flush(self, offset: int) -> bool:
         """Return whether a required flush has yet to cover the records before `offset`."""
@@ -602,6 +633,9 @@ class Partition:
             raise self._not_leader_error()
         if self.is_under_min_isr and required_acks == -1:
             self.check_min_insync_replicas()
+        yielding = self._yielding
+        if yielding is not None and required_acks == 1 and yielding.rejects_writes(self.clock.monotonic_ms()):
+            raise ApiError(ErrorCode.NOT_LEADER_OR_FOLLOWER, f"{self} is about to get another leader")
         if self.log.unflushed_truncation.is_set and self.log.failure is None:
             raise self._unflushed_truncation_error()
 
@@ -628,6 +662,8 @@ class Partition:
             self.faults.record_write_success()
 
         last_offset = appended.last_offset
+        if required_acks == 1 and last_offset >= self._acknowledged_end:
+            self._acknowledged_end = last_offset + 1
         if last_offset >= self.high_watermark:
             if appended.duplicate and self.flush_status.error is not None:
                 self.options.flusher.retry(self)

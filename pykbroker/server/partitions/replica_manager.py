@@ -53,6 +53,7 @@ from pykbroker.machine.clock import Clock
 from pykbroker.machine.threads import Threads
 from pykbroker.partition_ids import TopicPartition
 from pykbroker.program_log import RepetitionCounter, get_logger
+from pykbroker.server.partitions import yielding
 from pykbroker.server.partitions.checkpointer import Checkpointer
 from pykbroker.server.partitions.cold_reads import ColdDataLoader
 from pykbroker.server.partitions.damaged_replicas import DamagedReplicas
@@ -62,6 +63,7 @@ from pykbroker.server.partitions.partition import Partition
 from pykbroker.server.partitions.partition_settings import PartitionSettings
 from pykbroker.server.partitions.replica_logs import ReplicaLogs
 from pykbroker.server.partitions.replica_options import ReplicaOptions
+from pykbroker.server.peers.planned_change_tag import PlannedChange
 from wire.errors import ErrorCode
 from zk.disk_reserve import OUT_OF_SPACE
 
@@ -352,6 +354,10 @@ class ReplicaManager:
     def _suspend(partition: Partition) -> None:
         if partition.is_leader and len(partition.isr) > 1:
             partition.suspend()
+
+    async def yield_leaderships(self, changes: Sequence[PlannedChange]) -> list[PlannedChange]:
+        """See `yielding.yield_leaderships`."""
+        return await yielding.yield_leaderships(changes, self.partition_by_id)
 
     def resign_all(self) -> None:
         """Put every leader that has followers into `Role.RESIGNED`, now and until `allow_leading` is called."""

@@ -6,7 +6,7 @@ already read. So a broker that stops makes sure that each replica which may lead
 passes through these states:
 
 1. *Suspended.* As a leader, the broker rejects clients, which freezes the high watermark, and waits until its in-sync
-   followers have it.
+   followers have that, and every record that it has acknowledged with `acks=1` (partitions/yielding.py).
 2. *Draining.* As a follower, it takes no more records, and fetches until the leader has committed those that it has.
 3. *Released.* It stops fetching the partition, because a leader waits for every follower that keeps up, even outside the
    ISR. One more fetch in the next leader epoch would block writes with `acks=all` for `replica.lag.time.max.ms`.
@@ -23,8 +23,8 @@ Invariants:
 2. The last request is for all partitions, as in Kafka, and is safe to repeat. Batches only shorten the waits. So one that
    fails or is slow ends the batches, and nothing is retried until the last request.
 3. Every wait has a limit, because a peer may be down or stopping too: EXCHANGE_TIMEOUT_S for the high watermarks,
-   BATCH_TIMEOUT_S for a batch's request, MAX_BATCHING_S for beginning further batches, and SHUTDOWN_TIMEOUT_S for
-   everything, of which the last request gets at least half.
+   BATCH_TIMEOUT_S for the records and for a batch's request, MAX_BATCHING_S for beginning further batches, and
+   SHUTDOWN_TIMEOUT_S for everything, of which the last request gets at least half.
 4. A partition whose ISR is only this broker is in no batch. No other replica could take over, so it serves until the end.
 
 Example: a broker with thousands of replicas stops, and one of its followers hangs. The first batch is suspended, while
@@ -42,6 +42,7 @@ from collections.abc import Awaitable, Callable, Sequence
 
 import trio
 
+from pykbroker.core.replication.in_sync_replicas import FollowerState
 from pykbroker.errors import ApiError
 from pykbroker.partition_ids import TopicPartition
 from pykbroker.program_log import get_logger
@@ -49,12 +50,12 @@ from pykbroker.server.cluster.metadata_cache import MetadataCache
 from pykbroker.server.controller.batches import change_in_batches, needs_batches
 from pykbroker.server.partitions.partition import Partition
 from pykbroker.server.partitions.replica_manager import ReplicaManager
+from pykbroker.server.partitions.yielding import POLL_INTERVAL_S, wait_until_replicated
 from pykbroker.server.replication.fetcher_manager import FetcherManager
 
 logger = get_logger(__name__)
 
 EXCHANGE_TIMEOUT_S = 0.5  # Writes wait for the high watermarks, and a peer may be down or stopping too.
-POLL_INTERVAL_S = 0.005
 SHUTDOWN_TIMEOUT_S = 10.0
 # Docker kills a stopping container after 10 s, and the last request and the flush of the logs follow the batches.
 # 5,000 partitions need almost 6 s.
@@ -138,24 +139,38 @@ class Handover:
         return False
 
     async def _release(self, partitions: Sequence[Partition]) -> bool:
-        """Exchange the high watermarks of suspended partitions, and stop fetching them. Return False after a timeout."""
+        """Bring the followers of suspended partitions up to date, and stop fetching. Return False after a timeout."""
         self._fetchers.drain(partitions)
+        exchange_deadline = trio.current_time() + EXCHANGE_TIMEOUT_S
+        lagging = await wait_until_replicated(partitions, self._count_missing, BATCH_TIMEOUT_S)
+
         led = [each for each in partitions if self._has_uninformed_follower(each)]
-        with trio.move_on_after(EXCHANGE_TIMEOUT_S) as scope:
+        with trio.move_on_at(exchange_deadline) as scope:
             while led or not self._fetchers.is_drained:
                 await trio.sleep(POLL_INTERVAL_S)
                 led = [each for each in led if self._has_uninformed_follower(each)]
         self._fetchers.release(partitions)
-        return not scope.cancelled_caught
+        return not lagging and not scope.cancelled_caught
+
+    def _count_missing(self, partition: Partition) -> int:
+        return sum(map(partition.count_missing_on, self._successors(partition)))
 
     def _has_uninformed_follower(self, partition: Partition) -> bool:
+        return any(
+            each.high_watermark < partition.high_watermark for each in self._successors(partition).values()
+        )
+
+    def _successors(self, partition: Partition) -> dict[int, FollowerState]:
+        """Return the running in-sync followers of a partition that this broker leads."""
         state = partition.followers
+        if state is None:
+            return {}
         live = self._metadata.image.brokers
-        return state is not None and any(
-            follower.high_watermark < partition.high_watermark
+        return {
+            broker_id: follower
             for broker_id, follower in state.followers.items()
             if broker_id in state.maximal_isr and broker_id not in state.eligible and broker_id in live
-        )
+        }
 
     async def _request_with_retries(self, was_store_connected: bool) -> None:
         """Request the shutdown of all partitions, which is safe to repeat."""

@@ -53,6 +53,9 @@ class NoLogs:
     def offline_replicas(self) -> list[tuple[str, int]]:
         return []
 
+    async def yield_leaderships(self, changes: object) -> list[object]:
+        return []
+
 
 @dataclass
 class ControllerBroker:

@@ -1,0 +1,109 @@
+"""The controller's part of a planned leader change: a preferred election, or a reassignment that removes the leader.
+
+Before it writes such a change, the controller asks the leader to yield (partitions/yielding.py). It holds the writer's lock
+meanwhile, so the leader epoch that it names is the one that it ends. The leader's response decides:
+
+- The successor has all acknowledged records: the change is written.
+- It lacks some: the change is left out, and tried again. The successor catches up or leaves the ISR, since the leader now
+  acknowledges only committed records.
+- There is no response within RESPONSE_TIMEOUT_S: the change is written, because it may be what ends an outage. It can then
+  lose records that were written with `acks=1`, as the failure of that leader would.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Awaitable, Callable, Collection, Iterable, Sequence
+
+import trio
+
+from pykbroker.core.cluster.image import NO_LEADER, ClusterImage
+from pykbroker.core.controller.partition_changes import diff_partitions
+from pykbroker.errors import ApiError
+from pykbroker.partition_ids import TopicPartition
+from pykbroker.program_log import get_logger
+from pykbroker.server.cluster.liveness_check import LivenessCheck
+from pykbroker.server.peers.planned_change_tag import PlannedChange, planned_change_tag, tagged_changes
+from wire.errors import ErrorCode
+
+logger = get_logger(__name__)
+
+RESPONSE_TIMEOUT_S = 1.5  # The leader itself waits for up to 0.5 s.
+CATCH_UP_TIMEOUT_S = 5.0  # How long a client's request waits for a successor.
+
+YieldLocally = Callable[[Sequence[PlannedChange]], Awaitable[Sequence[PlannedChange]]]
+"""Makes the controller's own leaders yield, and returns the changes that are not safe yet."""
+Outcome = dict[TopicPartition, ApiError | None]
+
+
+class SuccessorLags(ApiError):
+    """A client's request would replace the leader by a replica that lacks acknowledged records."""
+
+    def __init__(self, code: ErrorCode) -> None:
+        super().__init__(code, "The new leader has not fetched all acknowledged records yet. Try again.")
+
+
+async def prepare_leader_changes(
+    before: ClusterImage, after: ClusterImage, brokers: LivenessCheck, yield_locally: YieldLocally
+) -> list[TopicPartition]:
+    """Make the leaders that `after` replaces yield, and return the partitions that must not change yet."""
+    lagging: set[PlannedChange] = set()
+
+    async def prepare(leader: int, changes: Sequence[PlannedChange]) -> None:
+        if leader == before.controller_id:
+            lagging.update(await yield_locally(changes))
+            return
+        response = await brokers.request(
+            before.brokers[leader], RESPONSE_TIMEOUT_S, planned_change_tag(changes)
+        )
+        if response is None:
+            logger.warning(
+                "Replacing broker %d as the leader of %d partitions although it does not respond: its last records"
+                " with acks=1 may be lost",
+                leader,
+                len(changes),
+            )
+        else:
+            lagging.update(tagged_changes(response.unknown_tags))
+
+    by_leader = changes_by_leader(before, after)
+    if not by_leader:
+        return []
+    async with trio.open_nursery() as nursery:
+        for leader, changes in by_leader.items():
+            nursery.start_soon(prepare, leader, changes)
+    return [
+        (before.topic_names[change.topic_id], change.partition)
+        for changes in by_leader.values()
+        for change in changes
+        if change in lagging
+    ]
+
+
+def changes_by_leader(before: ClusterImage, after: ClusterImage) -> dict[int, list[PlannedChange]]:
+    """Return the leader changes between the images, by the registered broker that leads so far."""
+    changes = defaultdict(list)
+    for name, partitions in diff_partitions(before, after).items():
+        topic = before.topics[name]
+        for new in partitions:
+            old = topic.partitions[new.index]
+            if old.leader in before.brokers and new.leader not in (old.leader, NO_LEADER):
+                changes[old.leader].append(
+                    PlannedChange(topic.topic_id, old.index, old.leader_epoch, new.leader)
+                )
+    return changes
+
+
+async def repeat_while_lagging(
+    keys: Iterable[TopicPartition], attempt: Callable[[Iterable[TopicPartition]], Awaitable[Outcome]]
+) -> Outcome:
+    """Repeat a client's change for the partitions whose successors lag. Each attempt waits for them."""
+    deadline = trio.current_time() + CATCH_UP_TIMEOUT_S
+    outcome = await attempt(keys)
+    while (lagging := _lagging(outcome)) and trio.current_time() < deadline:
+        outcome |= await attempt(lagging)
+    return outcome
+
+
+def _lagging(outcome: Outcome) -> Collection[TopicPartition]:
+    return [key for key, error in outcome.items() if isinstance(error, SuccessorLags)]
