@@ -25,7 +25,12 @@ from pykbroker.server.partitions.partition import Partition
 from tests.programs.simulation.clients import Producer
 from tests.programs.simulation.commit_check import state_of, topic_id_of
 from tests.programs.simulation.retrying_client import PAUSE_S, RetryingClient
-from tests.programs.simulation.run_context import SINGLE_REPLICA_TOPIC, InvariantViolation, RunContext
+from tests.programs.simulation.run_context import (
+    MOVING_TOPIC,
+    SINGLE_REPLICA_TOPIC,
+    InvariantViolation,
+    RunContext,
+)
 from tests.support.faults.history_check import History, check
 from tests.support.world.full_disks import BULK_PREFIX
 from wire.errors import ErrorCode
@@ -191,7 +196,7 @@ class AdminClient(RetryingClient):
             await trio.sleep(PAUSE_S)
             known = await self.request(self._rng.randrange(3), "Metadata", 9, topics=None)
         lasting = {each.name for each in known.topics if not each.name.startswith(BULK_PREFIX)}
-        return self._rng.choice(sorted(lasting - {*NAMES, SINGLE_REPLICA_TOPIC}))
+        return self._rng.choice(sorted(lasting - {*NAMES, SINGLE_REPLICA_TOPIC, MOVING_TOPIC}))
 
     async def _reassign(self, replicas: list[int], topics: Iterable[str]) -> None:
         """Reassign all partitions of the topics to `replicas`."""

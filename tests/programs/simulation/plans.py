@@ -100,6 +100,7 @@ FILE_FAULTS = (
     FILLED_DISKS,
 )
 QUIET_CLIENT = "quiet_topic"  # It sends so few requests that it can join any plan.
+MOVING_CLIENT = "moves"  # Most of its work follows the faults, so it can too.
 STALE_BROKER = "stale broker alone"
 STORAGE_CLIENTS = ("interleaved", "record_formats", "log_moves", "unclean_elections")
 MOVED_CLIENT = "compacted_table"  # Its log has the most background work.
@@ -113,6 +114,7 @@ LINK_FAULTS = ("partition", "firewall")  # They can separate two brokers that bo
 STRESSES_STORAGE, HAS_FILE_FAULT, HAS_SMALL_LIMITS = 0.35, 0.5, 0.6
 HAS_SETTING, IS_COMMON, HAS_STALL, HAS_DELAY, OVERLAPS, RESTARTS = 0.3, 0.5, 0.3, 0.45, 0.3, 0.2
 HAS_DELAYED_CLIENT, HAS_DISK_ERROR, HAS_QUIET_CLIENT = 0.25, 0.12, 0.4
+HAS_MOVING_CLIENT = 0.2
 
 DELAYS_S = (0.003, 0.003, 0.05, 0.3)  # the longest latency of a message without faults
 DISKS_S = (0.0, 0.0, 0.01, 0.1)  # the longest duration of a disk job without faults
@@ -188,13 +190,15 @@ def plan_of(seed: int, kinds: Sequence[str], clients: Sequence[str], max_faults:
         seed,
         rng,
         [each for each in kinds if each not in storage_kinds] or kinds,
-        [each for each in clients if each not in (*storage_clients, QUIET_CLIENT)],
+        [each for each in clients if each not in (*storage_clients, QUIET_CLIENT, MOVING_CLIENT)],
         max_faults,
     )
     if storage_clients and rng.random() < STRESSES_STORAGE:
         plan = storage_plan(plan, rng, storage_kinds, storage_clients)
     if QUIET_CLIENT in clients and rng.random() < HAS_QUIET_CLIENT:
         plan = replace(plan, clients=(*plan.clients, QUIET_CLIENT))
+    if MOVING_CLIENT in clients and rng.random() < HAS_MOVING_CLIENT:
+        plan = replace(plan, clients=(*plan.clients, MOVING_CLIENT))
     return plan
 
 

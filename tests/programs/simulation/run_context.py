@@ -15,7 +15,8 @@ from tests.support.world.cluster import Cluster
 
 TOPIC = "t"  # Every run writes to this topic.
 SINGLE_REPLICA_TOPIC, UNCLEAN_TOPIC = "alone", "unclean"
-LOSSY_TOPICS = (SINGLE_REPLICA_TOPIC, UNCLEAN_TOPIC)  # These may lose committed records.
+MOVING_TOPIC = "moving"
+LOSSY_TOPICS = (SINGLE_REPLICA_TOPIC, UNCLEAN_TOPIC, MOVING_TOPIC)  # These may lose committed records.
 
 BROKERS = range(3)
 START_S = 120.0  # the time within which a broker must start, even after faults

@@ -20,7 +20,13 @@ from pykbroker.core.transactions.states import IDLE
 from pykbroker.errors import ApiError
 from pykbroker.server.partitions.partition import Partition
 from pykbroker.testing.simulated.world import MemoryWorld
-from tests.programs.simulation import format_client, interleaved_transactions, quiet_client, unclean_clients
+from tests.programs.simulation import (
+    format_client,
+    interleaved_transactions,
+    moving_client,
+    quiet_client,
+    unclean_clients,
+)
 from tests.programs.simulation.admin_client import AdminClient, check_deletions
 from tests.programs.simulation.clients import Consumer, OffsetCommitter, Producer
 from tests.programs.simulation.commit_check import CommitCheck, in_sync, state_of
@@ -46,6 +52,7 @@ from tests.programs.simulation.log_mover import LogMover
 from tests.programs.simulation.plans import Plan
 from tests.programs.simulation.run_context import (
     BROKERS,
+    MOVING_TOPIC,
     SINGLE_REPLICA_TOPIC,
     TOPIC,
     UNCLEAN_TOPIC,
@@ -155,6 +162,11 @@ async def quiet_topic(context: RunContext, producer: Producer) -> list[Client]:
     return [client]
 
 
+async def moves(context: RunContext, producer: Producer) -> list[Client]:
+    await context.create(MOVING_TOPIC, len(moving_client.PARTITIONS), replicas=1)
+    return [moving_client.MovingClient(context)]
+
+
 CLIENTS: dict[str, Callable[[RunContext, Producer], Awaitable[list[Client]]]] = {
     each.__name__: each
     for each in (
@@ -171,6 +183,7 @@ CLIENTS: dict[str, Callable[[RunContext, Producer], Awaitable[list[Client]]]] = 
         log_moves,
         unclean_elections,
         quiet_topic,
+        moves,
     )
 }
 """The optional clients, by their names in a plan. The admin client finishes first, because it reassigns partitions."""
@@ -293,7 +306,7 @@ class Simulation:
             return [
                 f"{topic.name}-{each.index}"
                 for topic in topics.values()
-                if topic.name != SINGLE_REPLICA_TOPIC
+                if topic.name not in (SINGLE_REPLICA_TOPIC, MOVING_TOPIC)
                 for each in topic.partitions
                 if each.adding
                 or each.removing

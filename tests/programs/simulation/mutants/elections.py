@@ -6,6 +6,18 @@ from tests.programs.mutants import Bug, Edit
 
 BUGS = (
     Bug(
+        "replaces-leader-that-has-not-yielded",
+        (),
+        "A planned change replaces a leader that still acknowledges records with acks=1.",
+        (
+            Edit(
+                "pykbroker/server/controller/planned_changes.py",
+                "    if not by_leader:\n",
+                "    if True:\n",
+            ),
+        ),
+    ),
+    Bug(
         "elects-replica-with-lost-log",
         (),
         "Any ISR member can be elected, even if its log incarnation has changed.",

@@ -8,6 +8,18 @@ IN_SYNC = "pykbroker/core/replication/in_sync_replicas.py"
 
 BUGS = (
     Bug(
+        "counts-added-replicas-for-min-isr",
+        (),
+        "A replica that is still being copied raises the cap of min.insync.replicas.",
+        (
+            Edit(
+                "pykbroker/server/partitions/partition.py",
+                "sum(each not in self.adding for each in self.replicas)",
+                "len(self.replicas)",
+            ),
+        ),
+    ),
+    Bug(
         "high-watermark-off-by-one",
         (),
         "The high watermark includes one record that an ISR member lacks.",
