@@ -25,7 +25,7 @@ delegation.token.expiry.check.interval.ms | long 3600000 | >=1 | read-only | use
 security.providers | string null |  | read-only | refused:security
     Java classes that provide security algorithms.
 password.encoder.secret | password null |  | read-only | ignored:zookeeper
-    The secret with which Kafka encrypts dynamic password settings in ZooKeeper. pykbroker refuses such settings with `zookeeper.connect`.
+    Kafka encrypts dynamic passwords in ZooKeeper with this secret. pykbroker refuses them with `zookeeper.connect`.
 password.encoder.old.secret | password null |  | read-only | ignored:zookeeper
     The previous `password.encoder.secret`, for rotating it.
 password.encoder.keyfactory.algorithm | string null |  | read-only | ignored:zookeeper

@@ -75,7 +75,7 @@ sasl.oauthbearer.allow.unverified.audience | boolean false |  | read-only | used
 sasl.oauthbearer.allow.unverified.issuer | boolean false |  | read-only | used
     Whether tokens from any issuer are accepted when no expected issuer is set.
 sasl.oauthbearer.clock.skew.seconds | int 30 |  | read-only | used
-    The tolerated difference between the identity provider's clock and the broker's. A session still ends at its token's `exp`.
+    The tolerated difference between the provider's clock and the broker's. A session still ends at its token's `exp`.
 sasl.oauthbearer.scope | string null |  | read-only | used
     The scope that the broker requests for its own token.
 sasl.oauthbearer.scope.claim.name | string scope |  | read-only | used
