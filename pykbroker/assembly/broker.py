@@ -139,6 +139,7 @@ class Broker(BrokerComponents):
 
             nursery.start_soon(cancel_on_stop)
             await recovery.recover_queued()
+            await recovery.wait_flushed()
             services.start_soon(recovery.run)
             self.load_coordinators()
             nursery.cancel_scope.cancel()

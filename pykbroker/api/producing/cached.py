@@ -87,6 +87,7 @@ class CachedProduces(Cache):
         template.appender = Appender(ctx, appender.request)
         appender.add_topic(topic, [row])
         if appender.pending:
+            appender.record_bytes = len(data.records)
             return delay_response(appender)
         return build_response(appender)
 

@@ -9,6 +9,7 @@ continues from there.
 from __future__ import annotations
 
 from collections.abc import Sequence
+from contextlib import suppress
 
 import trio
 
@@ -24,6 +25,7 @@ logger = get_logger(__name__)
 PROGRESS_INTERVAL_S = 3.0
 MAX_JOBS_PER_CALL = 32  # Passing work to a thread costs as much as opening a small log.
 MB = 1_000_000
+MAX_FLUSH_WAIT_S = 5.0
 
 
 class LogRecovery:
@@ -69,6 +71,16 @@ class LogRecovery:
         took_s = (self._clock.monotonic_ms() - started_ms) / 1000
         if took_s >= PROGRESS_INTERVAL_S:
             logger.info("Recovered %d logs in %.0f s", self._done, took_s)
+
+    async def wait_flushed(self) -> None:
+        """Wait until the recovered records of each only replica are readable again, or for MAX_FLUSH_WAIT_S.
+
+        After a kill, they may be only in the page cache. Until they are flushed, a read gets a retriable error.
+        """
+        with trio.move_on_after(MAX_FLUSH_WAIT_S):
+            for partition in list(self._replicas):
+                with suppress(OSError):  # The partition has reported it.
+                    await partition.wait_flushed(partition.log_end_offset)
 
     async def _work(self) -> None:
         queued = self._log_dirs.queued

@@ -8,7 +8,6 @@ of an in-memory disk; on a real disk, the killed broker's writes are discarded.
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping
-from contextlib import suppress
 from dataclasses import replace
 from typing import Any, TypeVar
 
@@ -208,8 +207,6 @@ class Supervisor:
                 await self._changed.wait()
                 if self._start_error is not None:
                     raise self._start_error
-            with suppress(BrokerDownError):
-                await self.call(flush_recovered_logs)
 
     def _abort_server(self) -> None:
         # The next broker has its own copy of a MemoryDisk.
@@ -235,14 +232,3 @@ class Supervisor:
     async def _wait_down(self) -> None:
         while self.is_up:
             await self._changed.wait()
-
-
-async def flush_recovered_logs(server: Server) -> None:
-    """Make the recovered records visible that are committed only by a flush.
-
-    After a crash, the broker cannot tell which records reached the disk, and hides them until it has flushed them again.
-    It does that in the background, which a test that reads at once would race against.
-    """
-    for partition in list(server.replicas):
-        with suppress(OSError):  # A disk fault is active.
-            await partition.wait_flushed(partition.log_end_offset)

@@ -215,6 +215,36 @@ def test_pipelined_requests_share_a_flush_and_keep_their_order(partition_count):
     run(scenario)
 
 
+def test_size_of_the_records_does_not_limit_pipelining():
+    async def scenario(stage):
+        watch = Stopwatch()
+        for size in (5_000, 100_000):
+            for _ in range(20):
+                await stage.send(bytes(size))
+        assert [(await stage.receive()).base_offset for _ in range(40)] == [*range(40)]
+        assert watch.flushes <= 2
+
+    run(scenario)
+
+
+def test_records_are_readable_as_soon_as_a_killed_broker_is_ready():
+    stage = SlowDiskBroker({"log.flush.interval.messages": str(NEVER)})
+
+    async def main():
+        async with stage.running():
+            await send_batch(stage.client, "t", batch_of(b"a"))
+            stage.host.kill()
+            broker = create_broker(stage.host, {"log.retention.ms": "-1"})
+            ready = trio.Event()
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(broker.run, ready.set)
+                await ready.wait()
+                assert (await fetch(await stage.connect(), "t")).high_watermark == 1
+                nursery.cancel_scope.cancel()
+
+    stage.world.run(main)
+
+
 def test_flush_delays_no_other_connection():
     async def scenario(stage):
         other = await stage.connect()
@@ -270,7 +300,7 @@ def test_connection_closes_only_after_the_pipelined_responses(ending):
 
 
 @pytest.mark.parametrize(
-    ("limit", "value"), [("MAX_REQUESTS", 3), ("MAX_CONNECTION_BYTES", 300), ("MAX_BROKER_BYTES", 300)]
+    ("limit", "value"), [("MAX_REQUESTS", 3), ("MAX_CONNECTION_BYTES", 110), ("MAX_BROKER_BYTES", 110)]
 )
 def test_pipelined_requests_are_limited(monkeypatch, limit, value):
     monkeypatch.setattr(pipelining, limit, value)

@@ -4,7 +4,14 @@ from __future__ import annotations
 
 import pytest
 
-from pykbroker_conformance.frame import ClusterChanges, Kafka, batch, case, produce_request
+from pykbroker_conformance.frame import (
+    ClusterChanges,
+    Kafka,
+    batch,
+    case,
+    eventually,
+    produce_request,
+)
 from pykbroker_conformance.frame.partitions import deletion_of, part, parts, produce_to, unknown_topic
 from wire.errors import ErrorCode
 from wire.messages.add_partitions_to_txn import AddPartitionsToTxnRequest
@@ -35,6 +42,7 @@ def test_acks_1(kafka: Kafka) -> None:
     assert kafka.produce(topic, b"a", acks=1).base_offset == 0
     row = kafka.produce(topic, b"b", acks=1)
     assert (row.error_code, row.base_offset) == (0, 1)
+    eventually(lambda: kafka.offset(topic) == 2)  # With acks=1, the record may not be committed yet.
     assert [record.value for record in kafka.records(topic)] == [b"a", b"b"]
 
 
@@ -233,6 +241,7 @@ def test_acks_0_keeps_the_order(kafka: Kafka, version: int) -> None:
         )
     response = connection.request(produce_request(topic, batch(b"5"), acks=1), version)
     assert part(response, topic).base_offset == 5
+    eventually(lambda: kafka.offset(topic) == 6)
     assert [record.value for record in kafka.records(topic)] == [b"0", b"1", b"2", b"3", b"4", b"5"]
 
 
