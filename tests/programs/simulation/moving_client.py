@@ -33,6 +33,8 @@ from wire.messages.produce import PartitionProduceData, TopicProduceData
 from wire.records.record import Record, build_batch
 
 SINGLE, REPLICATED = PARTITIONS = range(2)
+# A fetch returns at most one segment. With tiny ones, a distant replica would never catch up with the writers.
+SETTINGS = {"segment.bytes": str(1 << 20)}
 CALM_MOVES = 4
 END_S = 180.0
 WRITE_PAUSE_S = 0.005

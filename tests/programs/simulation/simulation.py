@@ -163,7 +163,9 @@ async def quiet_topic(context: RunContext, producer: Producer) -> list[Client]:
 
 
 async def moves(context: RunContext, producer: Producer) -> list[Client]:
-    await context.create(MOVING_TOPIC, len(moving_client.PARTITIONS), replicas=1)
+    await context.create(
+        MOVING_TOPIC, len(moving_client.PARTITIONS), replicas=1, settings=moving_client.SETTINGS
+    )
     return [moving_client.MovingClient(context)]
 
 
