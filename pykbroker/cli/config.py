@@ -7,9 +7,10 @@ from typing import Any
 
 import click
 
-from pykbroker.cli.client_options import CLUSTER, DRY_RUN, OUTPUT, Cluster, parse_pairs
+from pykbroker.cli.client_options import CLUSTER, DRY_RUN, OUTPUT, YES, Cluster, parse_pairs
 from pykbroker.cli.command_tree import command_group
 from pykbroker.cli.options import Options, argument, flag, option, options
+from pykbroker.cli.setting_changes import review_settings
 from pykbroker.cli.tables import print_line, print_rows
 from pykbroker.client.config_requests import BROKER, RESOURCE_TYPES, alter_configs, describe_configs
 from pykbroker.client.errors import CommandError, print_notice
@@ -119,6 +120,7 @@ def set_config(
     target: ConfigTarget = options(ConfigTarget),
     words: tuple[str, ...] = argument("[NAME] SETTING=VALUE...", required=True),
     dry_run: bool = DRY_RUN,
+    yes: bool = YES,
     cluster: Cluster = CLUSTER,
 ) -> None:
     """Change settings or quotas.
@@ -127,7 +129,7 @@ def set_config(
     """
     name, rest = target.split_name(words)
     changes = dict(parse_pairs("SETTING=VALUE", rest))
-    change_settings(cluster, target, name, changes, dry_run)
+    change_settings(cluster, target, name, changes, dry_run, yes)
     if target.kind == "broker":
         warn_of_misspelled_settings(changes)
 
@@ -140,6 +142,7 @@ def delete(
     target: ConfigTarget = options(ConfigTarget),
     words: tuple[str, ...] = argument("[NAME] SETTING...", required=True),
     dry_run: bool = DRY_RUN,
+    yes: bool = YES,
     cluster: Cluster = CLUSTER,
 ) -> None:
     """Reset settings to their defaults, or remove quotas.
@@ -147,7 +150,7 @@ def delete(
     KIND is topic, broker, group, client-metrics, user, client or ip.
     """
     name, rest = target.split_name(words)
-    change_settings(cluster, target, name, dict.fromkeys(rest), dry_run)
+    change_settings(cluster, target, name, dict.fromkeys(rest), dry_run, yes)
 
 
 def change_settings(
@@ -156,11 +159,15 @@ def change_settings(
     name: str | None,
     changes: dict[str, str] | dict[str, str | None],
     dry_run: bool,
+    yes: bool,
 ) -> None:
     if target.has_quotas():
         alter_quotas(cluster, target.entity(name), changes, dry_run)
     else:
-        alter_configs(cluster, RESOURCE_TYPES[target.kind], name or "", changes, dry_run)
+        kind = RESOURCE_TYPES[target.kind]
+        review_settings(cluster, kind, name or "", changes, dry_run=dry_run, yes=yes)
+        if not dry_run:
+            alter_configs(cluster, kind, name or "", changes)
     subject = f"{target.kind} {name or '(default)'}"
     print_line(f"The change to {subject} is valid." if dry_run else f"Updated {subject}.")
 

@@ -6,24 +6,36 @@ Characters that would control a terminal are escaped, except with `--output raw`
 from __future__ import annotations
 
 import sys
-from collections.abc import Callable
+from bisect import bisect_left
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import closing
+from dataclasses import dataclass
+from operator import attrgetter
 from typing import TYPE_CHECKING
 
 from pykbroker.cli.client_options import CLUSTER, Cluster
 from pykbroker.cli.command_tree import command
 from pykbroker.cli.decoded_records import decoded_fields, decoded_text, registry_client, schema_registry
 from pykbroker.cli.options import argument, flag, option
+from pykbroker.client import TopicPartition
 from pykbroker.client.errors import CommandError, print_notice
 from pykbroker.client.offset_target import parse_target, resolve_target
-from pykbroker.client.read_ends import readable_ends
-from pykbroker.client.record_receiver import ConsumedRecord, StandaloneReceiver, TopicSubscription
-from pykbroker.client.topic_lookup import require_topics, with_partitions
-from pykbroker.text.terminal import decode_for_display, escape_line, escape_lines
+from pykbroker.client.read_ends import TRANSACTION_WAIT_MS, readable_ends, require_reached, stable_ends
+from pykbroker.client.record_receiver import (
+    ConsumedRecord,
+    StandaloneReceiver,
+    TopicSubscription,
+    partition_runs,
+)
+from pykbroker.client.topic_lookup import partitions_by_key, require_topics, select_partitions
+from pykbroker.text.terminal import decode_for_display, escape_line, escape_lines, escape_utf8_lines
 from wire.records import json_lines
 from wire.records.record import Record
 
 if TYPE_CHECKING:
     from pykbroker.registry.values.client import RegistryClient
+
+Offsets = Mapping[TopicPartition, int]
 
 
 @command(
@@ -56,70 +68,135 @@ def consume(
     cluster: Cluster = CLUSTER,
 ) -> None:
     """Print the records of a topic. Wait for new records until Ctrl-C."""
-    schemas = registry_client(registry)
-    topics, target = require_topics(cluster, [topic]), parse_target(start, "--from")
-    existing = sorted(each.partition_index for each in topics[0].partitions)
-    if unknown := sorted(set(partitions).difference(existing)):
-        raise CommandError(f"topic {topic} has no partition {unknown[0]}; it has {existing}")
-    if partitions:
-        topics = [with_partitions(topics[0], partitions)]
-    ranges = resolve_target(cluster, topics, target, None, readable_ends(cluster, topics, committed))
-    by_partition = {number: span for (_, number), span in ranges.items()}
-    leaderless = [f"{topic}-{number}" for number in partitions or existing if number not in by_partition]
+    printer = RecordPrinter(output, keys, headers, registry_client(registry), max_messages)
+    topics = [select_partitions(each, partitions) for each in require_topics(cluster, [topic])]
+    target = parse_target(start, "--from")
+    ends = readable_ends(cluster, topics, committed and not stop_at_end)
+    ranges = resolve_target(cluster, topics, target, None, ends)
+    leaderless = [
+        f"{topic}-{number}" for _, number in sorted(partitions_by_key(topics).keys() - ranges.keys())
+    ]
     if leaderless and partitions:
         raise CommandError(f"{leaderless[0]} has no leader")
     if leaderless and not stop_at_end:
         print_notice(f"Waiting for a leader of {', '.join(leaderless)}, to read from the beginning there.")
-    end_offsets = {number: by_partition[number].end for number in partitions or by_partition}
-    highest_end = max(end_offsets.values(), default=0)
+    highest_end = max((span.end for span in ranges.values()), default=0)
     if target.time is None and target.offset is not None and target.offset > highest_end:
         outcome = "There is nothing to print." if stop_at_end else "Starting at the end instead."
         print_notice(f"--from {start} is after the end of {topic} (offset {highest_end}). {outcome}")
-    if stop_at_end:
-        end_offsets = {
-            number: end for number, end in end_offsets.items() if by_partition[number].target < end
-        }
+
+    begins = {tp: span.target for tp, span in ranges.items()}
     settings = {"isolation.level": "read_committed" if committed else "read_uncommitted"}
-    settings |= {"fetch.wait.max.ms": "100"} if stop_at_end else {}
-    offsets = {(topic, number): by_partition[number].target for number in end_offsets}
+    if not stop_at_end:
+        follow(cluster, topic, begins, settings, printer, adds_partitions=not partitions)
+        return
+
+    end_offsets = {tp: span.end for tp, span in ranges.items() if span.target < span.end}
+    print_range = print_committed if committed else print_until
+    print_range(cluster, topic, begins, end_offsets, settings, printer)
+    if leaderless and not printer.is_done:
+        raise CommandError(f"the output is incomplete, because there is no leader of {', '.join(leaderless)}")
+    if not printer.is_done:
+        ends.require_certain()
+
+
+@dataclass
+class RecordPrinter:
+    """Prints records to standard output. `remaining` is the number that may still be printed, or None for all."""
+
+    output: str
+    keys: bool
+    headers: bool
+    schemas: RegistryClient | None
+    remaining: int | None
+
+    @property
+    def is_done(self) -> bool:
+        return self.remaining == 0
+
+    def write(self, records: Sequence[ConsumedRecord]) -> None:
+        if self.remaining is not None:
+            records = records[: self.remaining]
+            self.remaining -= len(records)
+        if records:
+            sys.stdout.buffer.writelines(self._format(records))
+            sys.stdout.buffer.flush()
+
+    def _format(self, records: Sequence[ConsumedRecord]) -> Iterable[bytes]:
+        if self.output == "text" and not (self.keys or self.headers or self.schemas):
+            # This gives the same lines as `record_line`, several times as fast.
+            values = [b"null" if each.value is None else each.value for each in records]
+            return escape_utf8_lines(b"\n".join(values)), b"\n"
+        return (record_line(each, self.output, self.keys, self.headers, self.schemas) for each in records)
+
+
+def follow(
+    cluster: Cluster,
+    topic: str,
+    begins: Offsets,
+    settings: Mapping[str, str],
+    printer: RecordPrinter,
+    adds_partitions: bool,
+) -> None:
+    """Print records as they arrive. If retention overtakes the consumer, continue with the oldest that remain."""
+    reset = {"auto.offset.reset": cluster.client.values.get("auto.offset.reset", "earliest")}
+    source = StandaloneReceiver(
+        cluster, TopicSubscription(topic), begins, {**settings, **reset}, adds_partitions=adds_partitions
+    )
+    has_printed_hint = not sys.stderr.isatty()
+    with closing(source):
+        while not printer.is_done:
+            records = source.poll()
+            if source.is_reading and not records and not has_printed_hint:
+                has_printed_hint = True
+                print_notice(f"Waiting for more records from {topic}. Press Ctrl-C to stop.")
+            printer.write(records)
+
+
+def print_committed(
+    cluster: Cluster,
+    topic: str,
+    begins: Offsets,
+    ends: Offsets,
+    settings: Mapping[str, str],
+    printer: RecordPrinter,
+) -> None:
+    """Print the records that are stable now, and only then wait for the transactions that hide the others."""
+    for timeout_ms in (0, TRANSACTION_WAIT_MS):
+        stable = stable_ends(cluster, ends, timeout_ms)
+        print_until(cluster, topic, begins, stable, settings, printer)
+        if printer.is_done or stable == ends:
+            return
+        begins = {tp: max(begins[tp], offset) for tp, offset in stable.items()}
+    require_reached(cluster, stable, ends)
+
+
+def print_until(
+    cluster: Cluster,
+    topic: str,
+    begins: Offsets,
+    ends: Offsets,
+    settings: Mapping[str, str],
+    printer: RecordPrinter,
+) -> None:
+    """Print the records before the ends. Raise CommandError if some are deleted before they are read."""
+    unfinished = {tp for tp, end in ends.items() if begins[tp] < end}
     source = StandaloneReceiver(
         cluster,
         TopicSubscription(topic),
-        offsets,
-        settings,
-        adds_partitions=not partitions,
-        waits_for_topic=not stop_at_end,
+        {tp: begins[tp] for tp in sorted(unfinished)},
+        {**settings, "fetch.wait.max.ms": "100", "auto.offset.reset": "error"},
+        adds_partitions=False,
+        waits_for_topic=False,
     )
-    remaining = max_messages or -1  # negative means no limit
-    has_printed_hint = not sys.stderr.isatty()
-    try:
-        while remaining and (end_offsets or not stop_at_end):
+    with closing(source):
+        while unfinished and not printer.is_done:
             records = source.poll()
-            if stop_at_end:
-                if source.is_missing and not records:
-                    require_topics(cluster, [topic])  # raises if the topic has been deleted
-                # The last record of each partition wins.
-                positions = {each.partition: each.offset + 1 for each in records}
-                records = [each for each in records if each.offset < end_offsets.get(each.partition, 0)]
-                end_offsets = {
-                    number: end
-                    for number, end in end_offsets.items()
-                    if positions.get(number, 0) < end and (topic, number) not in source.ended
-                }
-            elif source.is_reading and not records and not has_printed_hint:
-                has_printed_hint = True
-                print_notice(f"Waiting for more records from {topic}. Press Ctrl-C to stop.")
-            records = records if remaining < 0 else records[:remaining]
-            sys.stdout.buffer.writelines(
-                record_line(each, output, keys, headers, schemas) for each in records
-            )
-            if records:
-                sys.stdout.buffer.flush()
-                remaining -= len(records) if remaining > 0 else 0
-    finally:
-        source.close()
-    if leaderless and stop_at_end and remaining:
-        raise CommandError(f"the output is incomplete, because there is no leader of {', '.join(leaderless)}")
+            if source.is_missing and not records:
+                require_topics(cluster, [topic])  # raises if the topic has been deleted
+            for tp, run in partition_runs(records):
+                printer.write(run[: bisect_left(run, ends[tp], key=attrgetter("offset"))])
+            unfinished = {tp for tp in unfinished if source.positions[tp] < ends[tp]} - source.ended
 
 
 def record_line(

@@ -18,7 +18,7 @@ from pykbroker.client.partial_import import read_tails, require_prefix, skip_imp
 from pykbroker.client.record_files.atomic_files import is_stream
 from pykbroker.client.record_files.byte_encodings import ENCODINGS
 from pykbroker.client.record_files.csv_escapes import ESCAPES
-from pykbroker.client.record_files.import_options import ImportOptions
+from pykbroker.client.record_files.import_options import ImportOptions, MixedTopics
 from pykbroker.client.record_files.import_source import read_source
 from pykbroker.client.record_files.partitioning import AssignedChunk, MissingPartition, assign_partitions
 from pykbroker.client.record_writer import RecordWriter
@@ -43,6 +43,9 @@ def import_records(
     key_column: str | None = option("NAME", "The column that has each record's key. It implies --table."),
     key_encoding: str | None = option("", "How the file writes keys. [detected]", choices=ENCODINGS),
     value_encoding: str | None = option("", "How the file writes values. [detected]", choices=ENCODINGS),
+    header_encoding: str | None = option(
+        "", "How the file writes the values of headers. [detected]", choices=ENCODINGS
+    ),
     csv_escape: str | None = option("", "What escapes a quote in CSV. [detected]", choices=ESCAPES),
     append: bool = flag("Append to a topic that already has records."),
     resume: bool = flag("Write only the records that an interrupted import did not write."),
@@ -66,7 +69,8 @@ def import_records(
             "--resume reads the file twice, so it cannot read standard input or a pipe", exit_code=2
         )
     is_table = table or key_column is not None
-    encodings = {field: each for field, each in (("key", key_encoding), ("value", value_encoding)) if each}
+    given = {"key": key_encoding, "value": value_encoding, "headers": header_encoding}
+    encodings = {field: encoding for field, encoding in given.items() if encoding}
     if is_table and encodings:
         raise CommandError("--table stores the cells as text, so it takes no encoding", exit_code=2)
     options = ImportOptions(is_table, key_column, encodings, csv_escape)
@@ -128,7 +132,7 @@ def check_file(chunks: Iterable[AssignedChunk]) -> None:
             for _, chunk in chunks:
                 count += chunk.count
                 progress.update(f"{count:,} records checked")
-        except (MissingPartition, WouldExpire):
+        except (MissingPartition, MixedTopics, WouldExpire):
             raise
         except CommandError:  # The records before a malformed one can still be written.
             pass

@@ -28,6 +28,7 @@ from pykbroker.cli.command_tree import command
 from pykbroker.cli.options import option
 from pykbroker.cli.quorum_plan import plan_quorum
 from pykbroker.cli.server_options import SERVE_HELP
+from pykbroker.client.errors import CommandError
 from pykbroker.config.broker import BrokerConfig
 from pykbroker.config.kraft_quorum import QuorumPlan
 from pykbroker.config.loading import NamedOptions, load
@@ -48,9 +49,16 @@ from pykbroker.server.cluster.metadata_cache import MetadataCache
 from pykbroker.server.cluster.recovery_progress import start_if_outdated
 from pykbroker.server.znode_recovery.loss_detection import MetadataRecovery
 from pykbroker.server.znode_recovery.restored_topics import TopicOutcome
+from pykbroker.text.words import pluralize
 from zk.database import Database
 from zk.errors import CorruptStore
 from zk.storage import DATA_NAME
+
+
+class NotRestored(str):
+    """A line of the report about a topic that still has stray logs, which makes the command fail."""
+
+    __slots__ = ()
 
 
 @command("pykbroker recover --config server.properties")
@@ -77,6 +85,8 @@ def recover(
         return
     report = trio.run(recover_topics, paths, real_world(), settings, quorum)
     print("\n".join(report) or "There are no topics to recover.")
+    if failed := sum(isinstance(line, NotRestored) for line in report):
+        raise CommandError(f"some logs of {pluralize(failed, 'topic')} were not restored")
 
 
 def check_user(paths: DataPaths) -> None:
@@ -204,7 +214,12 @@ async def _restore_topics(
                 move_directory(world.files, log.path, log.home)
 
     outcomes = await recovery.report_logs(suspicion is not None and suspicion.detected_locally, restore_names)
-    return [f"{each.topic}: {text}" for each in outcomes if (text := "; ".join(_describe_outcome(each)))]
+    report: list[str] = []
+    for outcome in outcomes:
+        if text := "; ".join(_describe_outcome(outcome)):
+            line = f"{outcome.topic}: {text}"
+            report.append(NotRestored(line) if outcome.is_name_taken or outcome.unused else line)
+    return report
 
 
 def _describe_outcome(outcome: TopicOutcome) -> Iterator[str]:

@@ -2,25 +2,31 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 from pykbroker.cli.client_options import CLUSTER, DRY_RUN, OUTPUT, YES, Cluster, confirm, parse_pairs
 from pykbroker.cli.command_tree import command_group
 from pykbroker.cli.options import argument, flag, option
+from pykbroker.cli.setting_changes import review_settings
 from pykbroker.cli.tables import format_cell, print_json, print_line, print_rows
 from pykbroker.client.config_requests import TOPIC, alter_configs, describe_configs
 from pykbroker.client.errors import CommandError, require_success
+from pykbroker.client.log_dir_requests import partition_sizes
 from pykbroker.client.offline_partitions import offline_replica_rows
+from pykbroker.client.offset_target import Target, resolve_target
+from pykbroker.client.read_ends import readable_ends
 from pykbroker.client.topic_lookup import (
+    EARLIEST,
     all_topics,
     format_topic_id,
-    offset_bounds,
+    list_offsets,
     partitions_by_key,
     replica_summary,
     require_topics,
 )
 from pykbroker.client.topic_requests import add_partitions, create_topic, delete_topics
-from pykbroker.text.words import pluralize
+from pykbroker.text.words import format_bytes, pluralize
 
 SETTINGS = option("--set NAME=VALUE", "Set a topic setting; may be repeated.")
 
@@ -39,31 +45,50 @@ def topic() -> None:
 def list_topics(
     internal: bool = flag("Include internal topics."), output: str = OUTPUT, cluster: Cluster = CLUSTER
 ) -> None:
-    """List topics."""
+    """List topics, with the size of one replica of each partition."""
     metadata = [row for row in all_topics(cluster) if internal or not row.is_internal]
+    sizes = partition_sizes(cluster, metadata)
     rows = [
         {
             "name": row.name,
             "partitions": len(row.partitions),
             "replicas": max((len(each.replica_nodes) for each in row.partitions), default=0),
+            "bytes": total_size([sizes.get(tp) for tp in partitions_by_key([row])]),
         }
         for row in metadata
     ]
-    print_rows(rows, output, if_none="There are no topics yet. `pykbroker topic create NAME` creates one.")
+    if_none = "There are no topics yet. `pykbroker topic create NAME` creates one."
+    print_rows(rows if output == "json" else [*map(with_readable_size, rows)], output, if_none=if_none)
+
+
+def total_size(sizes: Sequence[int | None]) -> int | None:
+    """Return the sum, or None if a part is unknown."""
+    known = [size for size in sizes if size is not None]
+    return sum(known) if len(known) == len(sizes) else None
+
+
+def with_readable_size(row: Mapping[str, Any]) -> dict[str, Any]:
+    """Replace the `bytes` of a JSON row with a table's `size`."""
+    cells = dict(row)
+    size = cells.pop("bytes")
+    return cells | {"size": None if size is None else format_bytes(size)}
 
 
 @topic.command("pykbroker topic describe orders", "pykbroker topic describe orders --output json")
 def describe(
     names: tuple[str, ...] = argument("NAME..."), output: str = OUTPUT, cluster: Cluster = CLUSTER
 ) -> None:
-    """Show partitions, replicas, offsets and settings of topics."""
+    """Show partitions, replicas, offsets, sizes and settings of topics."""
     metadata = require_topics(cluster, names)
-    first, end = offset_bounds(cluster, metadata)
+    first = list_offsets(cluster, metadata, EARLIEST)
+    ends = readable_ends(cluster, metadata)
+    sizes = partition_sizes(cluster, metadata)
     documents: list[dict[str, Any]] = []
     for row in metadata:
         name = row.name or ""
         partitions = [
-            replica_summary(each) | {"first_offset": first.get(tp), "end_offset": end.get(tp)}
+            replica_summary(each)
+            | {"first_offset": first.get(tp), "end_offset": ends.offsets.get(tp), "bytes": sizes.get(tp)}
             for tp, each in partitions_by_key([row]).items()
         ]
         overrides = {
@@ -74,10 +99,15 @@ def describe(
         )
     if output == "json":
         print_json(documents)
-        return
+    else:
+        print_descriptions(documents)
+    ends.require_certain("the end offsets may be too low")
+
+
+def print_descriptions(documents: Sequence[Mapping[str, Any]]) -> None:
     for each in documents:
         print_line(f"{each['name']}  ({pluralize(len(each['partitions']), 'partition')})")
-        print_rows(each["partitions"], output, indent="  ")
+        print_rows([*map(with_readable_size, each["partitions"])], "table", indent="  ")
         for setting, value in each["settings"].items():
             print(f"  {format_cell(setting)}={format_cell(value)}")
 
@@ -141,6 +171,8 @@ def alter(
         raise CommandError("nothing to change; give --partitions, --set or --unset", exit_code=2)
     (metadata,) = require_topics(cluster, [name])
     changes = dict(parse_pairs("--set", sets)) | dict.fromkeys(unsets)
+    if changes:
+        review_settings(cluster, TOPIC, name, changes, dry_run=dry_run, yes=yes)
     if partitions is not None:
         if partitions <= len(metadata.partitions):
             current = pluralize(len(metadata.partitions), "partition")
@@ -155,8 +187,8 @@ def alter(
             )
         row = add_partitions(cluster, name, partitions, dry_run=dry_run)
         require_success(row, f"topic {name}", "ALTER")
-    if changes:
-        alter_configs(cluster, TOPIC, name, changes, dry_run)
+    if changes and not dry_run:
+        alter_configs(cluster, TOPIC, name, changes)
     print_line(f"The change to topic {name} is valid." if dry_run else f"Updated topic {name}.")
 
 
@@ -165,8 +197,11 @@ def delete(names: tuple[str, ...] = argument("NAME..."), yes: bool = YES, cluste
     """Delete topics with all their records."""
     metadata = require_topics(cluster, names)
     if not yes:
-        first, end = offset_bounds(cluster, metadata)
-        records = pluralize(sum(end.values()) - sum(first.values()), "record")
+        ends = readable_ends(cluster, metadata)
+        ranges = resolve_target(cluster, metadata, Target(time=EARLIEST), None, ends)
+        records = pluralize(sum(span.end - span.first for span in ranges.values()), "record")
+        if ends.uncertain or len(ranges) < len(partitions_by_key(metadata)):
+            records = f"at least {records}"
         confirm(f"This permanently deletes {', '.join(names)} with {records}. Continue?", yes)
     rows = delete_topics(cluster, [row.name or "" for row in metadata])
     for row in rows:

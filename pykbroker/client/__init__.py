@@ -10,7 +10,7 @@ group_*          group members, committed offsets and lag
 offset_*         parsing of options such as `--from`, and offset resets
 record_reader    reads stored batches byte for byte; `record_writer` writes them
 read_ends        how far a command must read to deliver everything
-retention        which records a topic's retention would delete
+retention*       which records a topic's retention, or a change of it, would delete
 partial_import   how far an interrupted import got
 librdkafka       shared code of `record_sender`, `record_receiver` and `share_receiver`, which use that library
 failure          errors that state the cause and the fix

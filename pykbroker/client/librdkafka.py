@@ -48,6 +48,11 @@ def is_at_least(release: tuple[int, int]) -> bool:
     return libversion()[1] >= release[0] << 24 | release[1] << 16
 
 
+def consumer_defaults() -> dict[str, Any]:
+    """Return the defaults for a consumer. librdkafka would stop fetching for a second whenever its queue is full."""
+    return {"fetch.queue.backoff.ms": 5} if is_at_least((2, 2)) else {}
+
+
 def upgrade_hint(feature: str, release: tuple[int, int]) -> str:
     """Say which release of confluent-kafka a feature needs, and how to install it."""
     needed = f"{release[0]}.{release[1]}"

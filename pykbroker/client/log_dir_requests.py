@@ -2,17 +2,23 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Iterable, Sequence
+from contextlib import suppress
+from typing import TYPE_CHECKING
 
 from pykbroker.client import TopicPartition
 from pykbroker.client.cluster import Cluster
-from pykbroker.client.errors import require_success
-from pykbroker.client.topic_lookup import group_by_topic
+from pykbroker.client.errors import CommandError, require_success
+from pykbroker.client.topic_lookup import group_by_topic, partitions_by_key
 from wire.messages.describe_log_dirs import (
     DescribableLogDirTopic,
     DescribeLogDirsRequest,
     DescribeLogDirsResult,
 )
+
+if TYPE_CHECKING:
+    from wire.messages.metadata import MetadataResponseTopic
 
 LogDirs = Sequence[DescribeLogDirsResult]
 """The log directories of one broker."""
@@ -42,6 +48,20 @@ def replica_sizes(log_dirs: LogDirs) -> dict[TopicPartition, int]:
         for each in topic.partitions
         if not each.is_future_key
     }
+
+
+def partition_sizes(cluster: Cluster, topics: Iterable[MetadataResponseTopic]) -> dict[TopicPartition, int]:
+    """Return the bytes of each partition on its leader, if the leader reports them."""
+    by_leader: dict[int, list[TopicPartition]] = defaultdict(list)
+    for tp, partition in partitions_by_key(topics).items():
+        if partition.leader_id >= 0:
+            by_leader[partition.leader_id].append(tp)
+    sizes: dict[TopicPartition, int] = {}
+    for leader, partitions in by_leader.items():
+        # The leader may be down or lack the API, and the user may lack the DESCRIBE permission on the cluster.
+        with suppress(CommandError):
+            sizes |= replica_sizes(describe_log_dirs(cluster, leader, partitions))
+    return sizes
 
 
 def usable_log_dirs(log_dirs: LogDirs) -> LogDirs:

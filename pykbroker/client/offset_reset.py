@@ -11,7 +11,7 @@ from pykbroker.client.errors import CommandError
 from pykbroker.client.group_descriptions import describe_group, find_group, require_inactive
 from pykbroker.client.group_offsets import committed_offsets, current_offsets, existing_topics
 from pykbroker.client.offset_target import Target, resolve_target
-from pykbroker.client.topic_lookup import require_topics
+from pykbroker.client.topic_lookup import require_leaders, require_topics
 from pykbroker.text.words import strip_list_spaces
 
 if TYPE_CHECKING:
@@ -82,7 +82,9 @@ def plan_reset(
         if not whole_topics:
             return []
         raise CommandError(f"group {name} has no committed offsets; name a topic with --topic NAME")
-    ranges = resolve_target(cluster, require_topics(cluster, list(selected)), target, current)
+    metadata = require_topics(cluster, list(selected))
+    ranges = resolve_target(cluster, metadata, target, current)
+    require_leaders([each for each in metadata if not selected[each.name or ""]], ranges)
     steps = []
     for topic, numbers in selected.items():
         available = {number for name_of_topic, number in ranges if name_of_topic == topic}

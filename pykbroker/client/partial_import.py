@@ -16,7 +16,7 @@ from pykbroker.client.errors import CommandError
 from pykbroker.client.offset_target import Target, resolve_target
 from pykbroker.client.record_files.partitioning import AssignedChunk
 from pykbroker.client.record_reader import RecordReader
-from pykbroker.client.topic_lookup import require_topics
+from pykbroker.client.topic_lookup import require_leaders, require_topics
 from wire.records.record import Record
 
 COMPARED_RECORDS = 100  # per partition
@@ -31,7 +31,9 @@ class PartitionTail(NamedTuple):
 
 def read_tails(cluster: Cluster, topic: str) -> dict[int, PartitionTail]:
     """Read the tail of each partition that has records."""
-    ranges = resolve_target(cluster, require_topics(cluster, [topic]), Target(shift=-COMPARED_RECORDS), None)
+    topics = require_topics(cluster, [topic])
+    ranges = resolve_target(cluster, topics, Target(shift=-COMPARED_RECORDS), None)
+    require_leaders(topics, ranges)
     non_empty = {number: span for (_, number), span in ranges.items() if span.end > span.first}
     ends = {number: span.end for number, span in non_empty.items()}
     reader = RecordReader(

@@ -8,7 +8,8 @@ from __future__ import annotations
 
 import errno
 import re
-from collections.abc import Iterable, Mapping, Sequence
+from bisect import bisect_right
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from operator import itemgetter
 from typing import Any, NamedTuple, Protocol, cast
@@ -30,6 +31,7 @@ from pykbroker.client.group_requests import send_to_coordinator
 from pykbroker.client.librdkafka import (
     CONSUMER_PROTOCOL_SINCE,
     OutageNotifier,
+    consumer_defaults,
     create_client,
     is_at_least,
     librdkafka_settings,
@@ -115,9 +117,18 @@ class ConsumedRecord(NamedTuple):
 
 def to_consumed_record(message: Message) -> ConsumedRecord:
     untyped: Any = message
-    return ConsumedRecord(
-        untyped.topic(), untyped.partition(), untyped.offset(), untyped.key(), untyped.value(), message
-    )
+    fields = untyped.topic(), untyped.partition(), untyped.offset(), untyped.key(), untyped.value(), message
+    return tuple.__new__(ConsumedRecord, fields)  # twice as fast as calling the class
+
+
+def partition_runs(records: list[ConsumedRecord]) -> Iterator[tuple[TopicPartition, list[ConsumedRecord]]]:
+    """Split the result of a poll, which is sorted by partition, without a step for each record."""
+    begin = 0
+    while begin < len(records):
+        tp = BY_PARTITION(records[begin])
+        end = bisect_right(records, tp, begin, key=BY_PARTITION)
+        yield tp, records[begin:end]
+        begin = end
 
 
 class TopicSubscription:
@@ -185,7 +196,9 @@ class Receiver:
         self._waits_for_topic = True
         self.is_reading = self.is_missing = False
         self.ended: set[TopicPartition] = set()
-        settings = librdkafka_settings(cluster, defaults, {**overrides, "enable.partition.eof": "true"})
+        settings = librdkafka_settings(
+            cluster, {**consumer_defaults(), **defaults}, {**overrides, "enable.partition.eof": "true"}
+        )
         self._refresh_interval_ms = int(
             ({**cluster.client.values, **overrides}).get(MAX_AGE, METADATA_REFRESH_MS)
         )
@@ -254,7 +267,7 @@ class Receiver:
 
 
 class StandaloneReceiver(Receiver):
-    """A consumer without a group."""
+    """A consumer without a group. `positions` has the offset after the last polled record of each partition."""
 
     def __init__(
         self,
@@ -281,24 +294,29 @@ class StandaloneReceiver(Receiver):
 
     def poll(self) -> list[ConsumedRecord]:
         records = super().poll()
-        for each in records:
-            self._positions[each.topic, each.partition] = each.offset + 1
+        for tp, group in partition_runs(records):
+            self.positions[tp] = group[-1].offset + 1
         return records
 
     def _handle_error(self, message: Message) -> bool:
         error = message.error()
+        if error is not None and error.code() == KafkaError._AUTO_OFFSET_RESET:
+            raise CommandError(
+                f"{message.topic()}-{message.partition()}: offset {message.offset()} is out of range"
+                " (OFFSET_OUT_OF_RANGE); records were deleted or truncated before they could be read"
+            )
         return (
             error is not None and error.code() not in IGNORED_WITHOUT_GROUP and super()._handle_error(message)
         )
 
     def _on_metadata(self, topics: Mapping[str, Sequence[int]]) -> None:
         partitions = {(topic, number) for topic, numbers in topics.items() for number in numbers}
-        if self._adds_partitions and (new := partitions - self._positions.keys()):
+        if self._adds_partitions and (new := partitions - self.positions.keys()):
             # All records of a new partition were written after the consumer started.
-            self._assign(self._positions | dict.fromkeys(new, OFFSET_BEGINNING))
+            self._assign(self.positions | dict.fromkeys(new, OFFSET_BEGINNING))
 
     def _assign(self, offsets: Mapping[TopicPartition, int]) -> None:
-        self._positions = dict(offsets)
+        self.positions = dict(offsets)
         self._consumer.assign([LibraryPartition(*tp, offset) for tp, offset in offsets.items()])
 
     def acknowledge(self, records: Sequence[ConsumedRecord]) -> None:

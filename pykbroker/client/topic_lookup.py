@@ -12,7 +12,7 @@ from pykbroker.client import TopicPartition
 from pykbroker.client.cluster import Cluster, attempts
 from pykbroker.client.errors import CommandError, NotFound, broker_error
 from pykbroker.core.cluster.topics import invalid_topic_name
-from pykbroker.text.words import closest_name
+from pykbroker.text.words import closest_name, join_first
 from wire.errors import ErrorCode
 from wire.messages.describe_topic_partitions import (
     Cursor,
@@ -97,6 +97,14 @@ def current_metadata(cluster: Cluster, partitions: Iterable[TopicPartition]) -> 
     return [with_partitions(each, {*by_topic[each.name or ""]}) for each in require_topics(cluster, by_topic)]
 
 
+def require_leaders(topics: Iterable[MetadataResponseTopic], found: Collection[TopicPartition]) -> None:
+    """Raise CommandError unless a request to the leaders has `found` all partitions of the topics."""
+    if missing := [
+        f"{topic}-{number}" for topic, number in partitions_by_key(topics) if (topic, number) not in found
+    ]:
+        raise CommandError(f"there is no leader of {join_first(missing)}")
+
+
 def topic_metadata(cluster: Cluster, names: Iterable[str]) -> dict[str, MetadataResponseTopic]:
     """Return the metadata of topics without creating any. An entry may have an error code."""
     topics = [MetadataRequestTopic(name=name) for name in names]
@@ -179,12 +187,12 @@ def replica_summary(partition: MetadataResponsePartition) -> dict[str, Any]:
 
 
 def offset_bounds(
-    cluster: Cluster, topics: Sequence[MetadataResponseTopic], skip_errors: bool = False
+    cluster: Cluster, topics: Sequence[MetadataResponseTopic]
 ) -> tuple[dict[TopicPartition, int], dict[TopicPartition, int]]:
-    """Return the start offsets and the end offsets of the partitions. `skip_errors` is as for `list_offsets`."""
+    """Return the start offsets and the end offsets that the leaders report at once."""
     return (
-        list_offsets(cluster, topics, EARLIEST, skip_errors=skip_errors),
-        list_offsets(cluster, topics, LATEST, skip_errors=skip_errors),
+        list_offsets(cluster, topics, EARLIEST, skip_errors=True),
+        list_offsets(cluster, topics, LATEST, skip_errors=True),
     )
 
 

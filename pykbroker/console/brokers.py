@@ -8,9 +8,10 @@ from typing import Any
 from pykbroker.client.cluster import Cluster
 from pykbroker.client.config_requests import BROKER, DEFAULT
 from pykbroker.client.errors import CommandError, NotFound
+from pykbroker.client.log_dir_requests import describe_log_dirs
 from pykbroker.client.quorum_requests import describe_quorum
 from pykbroker.console.params import Params
-from pykbroker.console.topics import describe_log_dirs, partition_health, setting_rows
+from pykbroker.console.topics import partition_health, setting_rows
 from wire.messages.metadata import MetadataRequest
 
 MAX_TOPICS = 200
@@ -97,8 +98,10 @@ def show_settings(cluster: Cluster, params: Params) -> Any:
 def describe_disks(cluster: Cluster, node: int) -> list[Any]:
     """Return a broker's log directories with their total and free space, or nothing if it does not report them."""
     try:
-        results = describe_log_dirs(cluster, node, [])
-    except CommandError:  # The broker has just gone offline.
+        results = [row for row in describe_log_dirs(cluster, node, []) if not row.error_code]
+    except (
+        CommandError
+    ):  # The broker has just gone offline or lacks the API, or the user lacks the permission.
         return []
     return [
         {

@@ -17,6 +17,7 @@ from pykbroker.client.offset_reset import plan_reset
 from pykbroker.client.offset_target import parse_target
 from pykbroker.client.partitioner import partition_for_key
 from pykbroker.client.record_writer import RecordWriter
+from pykbroker.client.retention_changes import deletion_warning
 from pykbroker.client.topic_requests import create_topic, delete_topics
 from pykbroker.console.params import Params
 from pykbroker.console.records import read_record
@@ -41,11 +42,16 @@ def delete_topic(cluster: Cluster, params: Params) -> Any:
 
 
 def change_setting(cluster: Cluster, params: Params) -> Any:
-    """Set `setting` of `topic` to `value`, or delete it if `value` is absent. Without `execute=1`, only validate."""
+    """Set `setting` of `topic` to `value`, or delete it if `value` is absent.
+
+    Without `execute=1`, only validate, and return a `warning` if the change would delete records.
+    """
     topic, setting = params.text("topic"), params.text("setting")
     value = params.text("value") if params.has("value") else None
-    alter_configs(cluster, TOPIC, topic, {setting: value}, dry_run=not params.number("execute", 0, 0, 1))
-    return {"topic": topic}
+    dry_run = not params.number("execute", 0, 0, 1)
+    alter_configs(cluster, TOPIC, topic, {setting: value}, dry_run)
+    warning = deletion_warning(cluster, TOPIC, topic, {setting: value}) if dry_run else None
+    return {"topic": topic, "warning": warning}
 
 
 def handle_delete_group(cluster: Cluster, params: Params) -> Any:

@@ -3,28 +3,22 @@
 from __future__ import annotations
 
 import re
-from collections import defaultdict
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 from typing import Any
 
 from pykbroker.client import TopicPartition
 from pykbroker.client.cluster import Cluster
 from pykbroker.client.config_requests import TOPIC, describe_configs
+from pykbroker.client.log_dir_requests import partition_sizes
 from pykbroker.client.topic_lookup import (
     all_topics,
     format_topic_id,
-    group_by_topic,
     offset_bounds,
     partitions_by_key,
     replica_summary,
     require_topics,
 )
 from pykbroker.console.params import Params
-from wire.messages.describe_log_dirs import (
-    DescribableLogDirTopic,
-    DescribeLogDirsRequest,
-    DescribeLogDirsResult,
-)
 from wire.messages.metadata import MetadataResponsePartition, MetadataResponseTopic
 
 MARKUP = re.compile("<[^>]*>")  # Apache Kafka's descriptions of settings contain HTML.
@@ -43,7 +37,7 @@ def list_topics(cluster: Cluster, params: Params) -> Any:
     ]
     start = params.number("from", 0)
     listed = matching[start : start + MAX_TOPICS]
-    first, end = offset_bounds(cluster, listed, skip_errors=True)
+    first, end = offset_bounds(cluster, listed)
     size = partition_sizes(cluster, listed)
     return {
         "all": sum(1 for topic in topics if with_internal or not topic.is_internal),
@@ -72,36 +66,6 @@ def partition_health(partitions: Iterable[MetadataResponsePartition]) -> dict[st
     }
 
 
-def describe_log_dirs(
-    cluster: Cluster, node: int, topics: Sequence[DescribableLogDirTopic]
-) -> Sequence[DescribeLogDirsResult]:
-    """Return a broker's log directories with the given partitions, or nothing if the API is unsupported or denied."""
-    if not cluster.supports(DescribeLogDirsRequest):
-        return ()
-    response = cluster.send(DescribeLogDirsRequest(topics=topics), node)
-    return [row for row in response.results if not row.error_code]
-
-
-def partition_sizes(cluster: Cluster, topics: Iterable[MetadataResponseTopic]) -> dict[TopicPartition, int]:
-    """Return the size in bytes of each partition on its leader, if the leader reports it."""
-    by_leader: dict[int, list[TopicPartition]] = defaultdict(list)
-    for partition, each in partitions_by_key(topics).items():
-        if each.leader_id >= 0:
-            by_leader[each.leader_id].append(partition)
-    sizes: dict[TopicPartition, int] = {}
-    for leader, partitions in by_leader.items():
-        requested = [
-            DescribableLogDirTopic(topic=name, partitions=numbers)
-            for name, numbers in group_by_topic(partitions).items()
-        ]
-        for row in (
-            topic for log_dir in describe_log_dirs(cluster, leader, requested) for topic in log_dir.topics
-        ):
-            current = (each for each in row.partitions if not each.is_future_key)
-            sizes |= {(row.name, each.partition_index): each.partition_size for each in current}
-    return sizes
-
-
 def topic_totals(
     topic: MetadataResponseTopic,
     first: dict[TopicPartition, int],
@@ -123,7 +87,7 @@ def show_topic(cluster: Cluster, params: Params) -> Any:
     """Describe topic `name`, with its partitions starting at index `from`."""
     name = params.text("name")
     (topic,) = require_topics(cluster, [name])
-    first, end = offset_bounds(cluster, [topic], skip_errors=True)
+    first, end = offset_bounds(cluster, [topic])
     size = partition_sizes(cluster, [topic])
     partitions = [*partitions_by_key([topic]).items()]
     start = params.number("from", 0)

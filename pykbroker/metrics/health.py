@@ -66,6 +66,7 @@ async def cluster_problems(broker: Services) -> list[str]:
     for state, found in (("offline", offline), ("under-replicated", under_replicated)):
         if found:
             problems.append(f"{state} partitions: {len(found)}, such as {found[0][0]}-{found[0][1]}")
+    problems += [f"log directory {path} of this broker is full" for path in broker.upkeep.full_disks.paths()]
     problems += damage_problems(broker)
     others = [each for each in broker.metadata.image.brokers.values() if each.id != broker.id]
     return problems + replication_problems(broker) + await connection_problems(broker, others)

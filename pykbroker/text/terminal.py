@@ -16,6 +16,7 @@ CONTROL_CHARACTERS = re.compile(
 CONTROL_CHARACTERS_IN_LINES = re.compile(
     "[\x00-\x08\x0b-\x1f\x7f-\x9f\u061c\u200e\u200f\u2028-\u202e\u2066-\u2069\ud800-\udfff]"
 )
+PLAIN_ASCII = bytes([*b"\t\n", *range(0x20, 0x7F)])
 
 
 def escape_line(text: str) -> str:
@@ -26,6 +27,13 @@ def escape_line(text: str) -> str:
 def escape_lines(text: str) -> str:
     """Escape control characters other than tabs and newlines."""
     return text if text.isprintable() else CONTROL_CHARACTERS_IN_LINES.sub(escape_match, text)
+
+
+def escape_utf8_lines(data: bytes) -> bytes:
+    """Apply `decode_for_display` and `escape_lines`, which take much longer than finding that nothing needs them."""
+    if not data.translate(None, PLAIN_ASCII):
+        return data
+    return escape_lines(decode_for_display(data)).encode()
 
 
 def escape_match(match: re.Match[str]) -> str:

@@ -1,6 +1,7 @@
 from __future__ import annotations
 
 from collections import defaultdict
+from contextlib import suppress
 
 from pykbroker.cli.client_options import CLUSTER, Cluster
 from pykbroker.cli.kafka_scripts.java_errors import java_error
@@ -10,7 +11,14 @@ from pykbroker.cli.options import option
 from pykbroker.cli.tables import print_lines
 from pykbroker.client import TopicPartition
 from pykbroker.client.errors import CommandError
-from pykbroker.client.topic_lookup import group_by_topic, partitions_by_key, require_topics
+from pykbroker.client.topic_lookup import (
+    EARLIEST,
+    current_metadata,
+    group_by_topic,
+    list_offsets,
+    partitions_by_key,
+    require_topics,
+)
 from wire.errors import ErrorCode
 from wire.messages.delete_records import (
     DeleteRecordsPartition,
@@ -20,6 +28,12 @@ from wire.messages.delete_records import (
 )
 
 TIMEOUT_MS = 20_000  # This is shorter than the client's request timeout.
+PARTIAL_DELETIONS = {
+    ErrorCode.LEADER_NOT_AVAILABLE: "and later ones may remain, because the leader does not know its high watermark yet",
+    ErrorCode.REQUEST_TIMED_OUT: "but only on the leader, because a follower has not confirmed it in time",
+    ErrorCode.KAFKA_STORAGE_ERROR: "but the leader could not store that on its disk",
+}
+"""The errors after which the leader may have advanced its log start offset."""
 
 
 @script("pykbroker kafka-delete-records --offset-json-file records_to_delete.json")
@@ -69,8 +83,21 @@ def kafka_delete_records(
         result = results.get((name, number))
         code = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION if result is None else result.error_code
         exit_code |= code != 0
-        status = (
-            f"low_watermark: {result.low_watermark}" if result and not code else f"error: {java_error(code)}"
-        )
+        if result and not code:
+            status = f"low_watermark: {result.low_watermark}"
+        else:
+            status = f"error: {java_error(code, describe_partial_deletion(cluster, (name, number), code))}"
         print_lines(f"partition: {name}-{number}\t{status}")
     return int(exit_code)
+
+
+def describe_partial_deletion(cluster: Cluster, tp: TopicPartition, code: int) -> str | None:
+    """Say which records are gone after an error that does not undo the deletion, or return None."""
+    if code not in PARTIAL_DELETIONS:
+        return None
+    with suppress(CommandError):  # The original error says enough about a leader that is gone.
+        start = list_offsets(cluster, current_metadata(cluster, [tp]), EARLIEST, skip_errors=True).get(tp)
+        if start is not None:
+            deleted = f"the records before offset {start} are deleted" if start else "no record is deleted"
+            return f"{deleted} (low_watermark: {start}), {PARTIAL_DELETIONS[ErrorCode(code)]}; run the command again"
+    return None

@@ -8,7 +8,7 @@ from pykbroker.cli.kafka_scripts.script import script
 from pykbroker.cli.options import flag, option
 from pykbroker.cli.tables import print_lines
 from pykbroker.client.errors import CommandError
-from pykbroker.client.topic_lookup import all_topics, list_offsets
+from pykbroker.client.topic_lookup import all_topics, list_offsets, require_leaders
 from pykbroker.text.java_patterns import compile_pattern
 from pykbroker.text.words import strip_list_spaces
 
@@ -64,9 +64,11 @@ def kafka_get_offsets(
         raise CommandError("Could not match any topic-partitions with the specified filters")
     if int(time_ms) in TIERED:
         return
-    for (name, number), offset in sorted(list_offsets(cluster, selected, int(time_ms)).items()):
+    offsets = list_offsets(cluster, selected, int(time_ms))
+    for (name, number), offset in sorted(offsets.items()):
         if offset >= 0:
             print_lines(f"{name}:{number}:{offset}")
+    require_leaders(selected, offsets)
 
 
 def filter_from_names(topic: str | None, partitions: str | None) -> PartitionFilter:

@@ -15,7 +15,12 @@ from pykbroker.cli.client_options import CONNECT_WITH_RETRIES, Cluster, connecti
 from pykbroker.cli.command_tree import Command
 from pykbroker.cli.kafka_scripts.script import script
 from pykbroker.cli.options import flag, option
-from pykbroker.client.librdkafka import create_client, librdkafka_settings, raise_unless_transient
+from pykbroker.client.librdkafka import (
+    consumer_defaults,
+    create_client,
+    librdkafka_settings,
+    raise_unless_transient,
+)
 from pykbroker.client.record_receiver import to_consumed_record
 from pykbroker.machine.clock import SystemClock
 
@@ -66,7 +71,7 @@ def kafka_verifiable_consumer(
         "partition.assignment.strategy": assignment_strategy if group_protocol.lower() == "classic" else None,
     }
     overrides = {name: value for name, value in properties.items() if value is not None}
-    consumer: Consumer = create_client(Consumer, librdkafka_settings(cluster, {}, overrides))
+    consumer: Consumer = create_client(Consumer, librdkafka_settings(cluster, consumer_defaults(), overrides))
     emit("startup_complete")
     consumer.subscribe(
         [topic],

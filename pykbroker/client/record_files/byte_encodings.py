@@ -8,9 +8,11 @@
 The first records that have a field decide its encoding. One cell without the form of an encoding rules that encoding out.
 If all cells have the form:
 
-- `python` is decoded. So is `hex` in a file with Spark's columns, while elsewhere [17] may be JSON.
+- `python` is decoded. So is `hex` in a file with Spark's columns, unless all cells are also JSON, such as [17].
 - `base64` is never certain, because ordinary words such as "none" have that form. A file with Spark's columns is refused,
-  since its columns may or may not have been cast to strings. Only the values of its headers are always binary.
+  since its columns may or may not have been cast to strings.
+- In such a file, an ambiguous field is `hex` if another one is, and headers are `base64` if the user says so
+  of another field.
 - Anything else is text. If it looks encoded nevertheless, a notice names the option.
 """
 
@@ -19,7 +21,7 @@ from __future__ import annotations
 import ast
 import re
 from binascii import a2b_base64, b2a_base64
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from enum import Enum, auto
 
@@ -28,6 +30,7 @@ BASE64 = "base64"
 HEX = "hex"
 PYTHON = "python"
 HEX_CELL = re.compile(r"\[(?:[0-9A-F]{2}(?: [0-9A-F]{2})*+)?\]")
+JSON_CELL = re.compile(r"\[(?:[1-9][0-9])?\]")  # the cells in hex that are also JSON
 
 
 class Origin(Enum):
@@ -71,8 +74,10 @@ DECODERS: Mapping[str, Callable[[str], bytes | None]] = {
 ENCODINGS = (TEXT, *DECODERS)
 
 
-def detect_encoding(field: str, cells: Sequence[str], origin: Origin, notify: Callable[[str], None]) -> str:
-    """Return the encoding of a field, given some of its cells. Raise ValueError if it is ambiguous."""
+def detect_encoding(
+    field: str, cells: Sequence[str], origin: Origin, others: Collection[str], notify: Callable[[str], None]
+) -> str:
+    """Return the encoding of a field, given some cells and the `others`' encodings. Raise ValueError if it is ambiguous."""
     is_csv = origin in (Origin.CSV, Origin.SPARK_CSV)
     candidates = (PYTHON, HEX) if is_csv else (BASE64,)
     matching = (each for each in candidates if None not in map(DECODERS[each], cells))
@@ -82,12 +87,22 @@ def detect_encoding(field: str, cells: Sequence[str], origin: Origin, notify: Ca
     if encoding == TEXT:
         return TEXT
     if field == "headers":
+        if origin is Origin.SPARK_JSON and BASE64 not in others:
+            raise ValueError(
+                "the values of its headers may be base64, as Spark writes them, or text;"
+                " give `pykbroker import --header-encoding base64` or `--header-encoding text`"
+            )
         return BASE64 if origin is Origin.SPARK_JSON else TEXT
     if origin is Origin.SPARK_JSON:
         likewise = ", and likewise --key-encoding" if field == "value" else ""
         raise ValueError(
             f"the {field}s may be base64, as Spark writes binary columns, or text after a cast to strings;"
             f" give {option} base64` or `--{field}-encoding text`{likewise}"
+        )
+    if origin is Origin.SPARK_CSV and HEX not in others and all(map(JSON_CELL.fullmatch, cells)):
+        raise ValueError(
+            f"the {field}s may be bytes in hex, as Spark writes binary columns, or JSON such as [17];"
+            f" give {option} hex` or `--{field}-encoding text`"
         )
     if encoding == PYTHON or origin is Origin.SPARK_CSV:
         example = "b'17'" if encoding == PYTHON else "[31 37]"

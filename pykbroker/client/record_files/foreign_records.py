@@ -33,7 +33,7 @@ TIMESTAMP_TYPES = {"create": CREATE_TIME, "createtime": CREATE_TIME, "0": CREATE
 )
 INTEGER_FIELDS = "partition", "offset"
 SCALAR_FIELDS = frozenset(("topic", "partition", "offset", "timestamp", "timestamp_type"))
-SPARK_FIELD = "timestampType"  # No other tool has this spelling.
+SPARK_FIELD = "timestampType"  # Spark writes a number there, and a dump of Java's ConsumerRecord a name.
 KCAT_FIELDS = frozenset(("tstype", "ts", "payload"))
 MAX_EXCERPT_CHARS = 40
 
@@ -60,6 +60,11 @@ def canonical_field(name: str) -> str:
     )
 
 
+def is_ignored_field(name: str) -> bool:
+    """Return whether another tool's field describes how it has read the record, and is no part of the record."""
+    return FIELD_ALIASES.get(strip_separators(name)) == ""
+
+
 def strip_separators(name: str) -> str:
     return name.lower().replace("_", "").replace(" ", "").replace("-", "")
 
@@ -82,7 +87,7 @@ def normalize_record(document: Mapping[str, Any]) -> dict[str, Any]:
     for name, value in document.items():
         if canonical_field(name) in fields:
             raise ValueError(f"it has the field {canonical_field(name)} twice, the second time as {name!r}")
-        if FIELD_ALIASES.get(strip_separators(name)) != "":
+        if not is_ignored_field(name):
             fields[canonical_field(name)] = float(value) if isinstance(value, JsonNumber) else value
     if "value" not in fields and not is_from_topic(fields):
         alternative = "`pykbroker produce` writes each line as a record"

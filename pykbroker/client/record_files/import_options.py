@@ -2,10 +2,16 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from dataclasses import dataclass, field
 
 from pykbroker.client.errors import CommandError, print_notice
 from pykbroker.machine.clock import SystemClock
+from pykbroker.text.words import join_first
+
+
+class MixedTopics(CommandError):
+    """A file has the records of several topics."""
 
 
 @dataclass
@@ -27,6 +33,7 @@ class ImportOptions:
     now_ms: int = field(default_factory=lambda: SystemClock().now_ms())
     has_value: bool = False
     omitted_value: str | None = None
+    _topics: set[str] = field(default_factory=set)
     _notices: set[str] = field(default_factory=set)
 
     def require_csv(self, name: str, kind: str) -> None:
@@ -41,6 +48,15 @@ class ImportOptions:
         if self.encodings or self.csv_escape:
             raise CommandError(
                 f"{name}: it is {kind}, but encodings and --csv-escape apply only to text", exit_code=2
+            )
+
+    def require_one_topic(self, name: str, topics: Iterable[object]) -> None:
+        """Raise MixedTopics unless these values of the field `topic` and all earlier ones are the same name, or absent."""
+        self._topics.update(topic for topic in topics if isinstance(topic, str))
+        if len(self._topics) > 1:
+            raise MixedTopics(
+                f"{name}: it has the records of several topics ({join_first(sorted(self._topics))}); split it by"
+                " its field `topic`, or remove that field to merge them"
             )
 
     def notify(self, text: str) -> None:

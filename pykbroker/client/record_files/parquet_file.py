@@ -10,6 +10,7 @@ from pykbroker.client.errors import CommandError
 from pykbroker.client.record_chunks import RecordChunk, to_chunks
 from pykbroker.client.record_files.foreign_records import (
     canonical_field,
+    is_ignored_field,
     parse_headers,
     parse_timestamp,
     parse_timestamp_type,
@@ -21,6 +22,7 @@ from wire.records.batch import NO_TIMESTAMP
 from wire.records.json_lines import (
     CREATE_TIME,
     FIELDS,
+    KNOWN_FIELDS,
     LOG_APPEND_TIME,
     MAX_INT64,
     MAX_PARTITION,
@@ -113,8 +115,10 @@ def read_parquet(path: str, options: ImportOptions) -> Iterator[RecordChunk]:
     pa = import_pyarrow()
     try:
         file = pa.parquet.ParquetFile(path)
-        columns = map_columns(file.schema_arrow.names, options.notify)
+        columns = map_columns(file.schema_arrow.names)
         for batch in file.iter_batches(READ_ROWS, columns=[*columns.values()]):
+            if "topic" in columns:
+                options.require_one_topic(path, batch.column(columns["topic"]).unique().to_pylist())
             yield from table_chunks(pa, batch, columns, options.now_ms)
     except pa.ArrowException as error:
         raise CommandError(f"{path}: {str(error).splitlines()[0]}") from error
@@ -122,8 +126,8 @@ def read_parquet(path: str, options: ImportOptions) -> Iterator[RecordChunk]:
         raise CommandError(f"{path}: {error}") from None
 
 
-def map_columns(names: Sequence[str], notify: Callable[[str], None]) -> dict[str, str]:
-    """Map record fields to columns, and report the columns that are ignored. Raise ValueError."""
+def map_columns(names: Sequence[str]) -> dict[str, str]:
+    """Map record fields to columns. Raise ValueError, also for a column whose data would be lost."""
     columns: dict[str, str] = {}
     for name in names:
         if canonical_field(name) in columns:
@@ -133,12 +137,17 @@ def map_columns(names: Sequence[str], notify: Callable[[str], None]) -> dict[str
         columns[canonical_field(name)] = name
     if "value" not in columns:
         raise ValueError(f"it has no `value` column; its columns are {', '.join(sorted(names))}")
-    ignored = [
-        name for field, name in columns.items() if field not in FIELDS and not name.startswith("__index")
+    unknown = [
+        name
+        for field, name in columns.items()
+        if field not in KNOWN_FIELDS and not is_ignored_field(name) and not name.startswith("__index")
     ]
-    if ignored:
-        notify(f"Ignoring columns that are not record fields: {', '.join(ignored)}")
-    return {field: name for field, name in columns.items() if field in FIELDS - {"topic"}}
+    if unknown:
+        raise ValueError(
+            f"the columns {', '.join(unknown)} are not fields of a record ({', '.join(sorted(FIELDS))}); remove them,"
+            " or move their data into the value or the headers"
+        )
+    return {field: name for field, name in columns.items() if field in FIELDS}
 
 
 def table_chunks(pa: Any, batch: Any, columns: Mapping[str, str], now_ms: int) -> Iterator[RecordChunk]:

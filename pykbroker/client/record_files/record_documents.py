@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any
 
@@ -51,6 +52,7 @@ def convert_documents(
     """Convert a batch of documents. The records before a malformed one are yielded before the error is raised."""
     if chunks := convert_export(values, options):
         options.has_value = True
+        options.require_one_topic(name, (value.get("topic") for _, value in values))
         yield from chunks
         return
 
@@ -64,6 +66,9 @@ def convert_documents(
                 documents += normalized(line, value, origin)
     except LineError as error:
         failure = error
+    options.require_one_topic(
+        name, (each.fields.get("topic") for each in documents if isinstance(each.fields, dict))
+    )
 
     by_partition: dict[int | None, list[Record]] = defaultdict(list)
     append_time_partitions = set()
@@ -101,8 +106,10 @@ def convert_export(values: Sequence[NumberedValue], options: ImportOptions) -> l
 
 def normalized(line: int, value: dict[str, Any], origin: Origin) -> list[Document]:
     """Return the record in another tool's document, or all records in pandas' object of columns. Raise LineError."""
-    if origin is Origin.JSON and SPARK_FIELD in value:
+    if origin is Origin.JSON and type(value.get(SPARK_FIELD)) is int:
         origin = Origin.SPARK_JSON
+    elif origin is Origin.SPARK_CSV and not value.get("timestamp_type", "").isdecimal():
+        origin = Origin.CSV
     elif origin is Origin.JSON and value.keys() >= KCAT_FIELDS:
         origin = Origin.KCAT
     try:
@@ -114,19 +121,28 @@ def normalized(line: int, value: dict[str, Any], origin: Origin) -> list[Documen
 def detect_encodings(documents: Sequence[Document], options: ImportOptions) -> None:
     """Decide the encoding of each field that these documents are the first to have. Raise LineError."""
     documents = [document for document in documents if document.origin is not None]
+    # Keys and values that are ambiguous by themselves get a second chance, once the other field is decided.
+    for field in ("value", "key"):
+        with suppress(LineError):
+            detect_field(field, documents, options)
     for field in ("value", "key", "headers"):
-        if field in options.encodings:
-            continue
-        cells = [(document, cell) for document in documents for cell in text_cells(document, field)]
-        if not cells:
-            continue
-        first, _ = cells[0]
-        assert first.origin is not None
-        try:
-            encoding = detect_encoding(field, [cell for _, cell in cells], first.origin, options.notify)
-        except ValueError as error:
-            raise LineError(first.line, error) from None
-        options.encodings[field] = DETECTED_TEXT if encoding == TEXT else encoding
+        detect_field(field, documents, options)
+
+
+def detect_field(field: str, documents: Sequence[Document], options: ImportOptions) -> None:
+    if field in options.encodings:
+        return
+    cells = [(document, cell) for document in documents for cell in text_cells(document, field)]
+    if not cells:
+        return
+    first, _ = cells[0]
+    assert first.origin is not None
+    texts = [cell for _, cell in cells]
+    try:
+        encoding = detect_encoding(field, texts, first.origin, options.encodings.values(), options.notify)
+    except ValueError as error:
+        raise LineError(first.line, error) from None
+    options.encodings[field] = DETECTED_TEXT if encoding == TEXT else encoding
 
 
 def text_cells(document: Document, field: str) -> list[str]:
@@ -168,14 +184,14 @@ def decode_fields(document: Document, options: ImportOptions) -> None:
         elif isinstance(cell, str) and encoding == DETECTED_TEXT and document.origin is not None:
             check_not_replaced(document, field, cell, field)
 
-    if document.origin is None:
-        return
-    encoding = options.encodings.get("headers", TEXT)
-    for header in fields.get("headers") or ():
-        cell = header["value"]
+    headers = fields.get("headers")
+    encoding = options.encodings.get("headers", DETECTED_TEXT)
+    is_declared_text = TEXT in (encoding, options.encodings.get("value"))
+    for header in headers if isinstance(headers, list) else ():
+        cell = header.get("value") if isinstance(header, dict) else None
         if isinstance(cell, str) and encoding in DECODERS:
             header["value"] = decode_cell("header", cell, encoding)
-        elif isinstance(cell, str) and options.encodings.get("value") != TEXT:
+        elif isinstance(cell, str) and not is_declared_text and document.origin is not None:
             check_not_replaced(document, "header", cell, "value")
 
 

@@ -88,7 +88,7 @@ export function deleteTopic(name) {
     },
     confirmText: name,
     action: "Delete topic",
-    isDangerous: true,
+    isDangerous: () => true,
     async act() {
       await apiPost("delete-topic", { name });
       location.hash = routeUrl(["topics"]);
@@ -110,7 +110,7 @@ export function deleteGroup({ name, partition_count: partitions }) {
       ),
     confirmText: name,
     action: "Delete group",
-    isDangerous: true,
+    isDangerous: () => true,
     async act() {
       await apiPost("delete-group", { name });
       location.hash = routeUrl(["groups"]);
@@ -224,13 +224,6 @@ function previewBytes(part) {
   return h("pre", { tabindex: "0" }, renderBytes(part, bestFormat(part)));
 }
 
-const DATA_LOSS_WARNINGS = {
-  "retention.ms": "Records older than this will be permanently deleted.",
-  "retention.bytes": "The oldest records of larger partitions will be permanently deleted.",
-  "cleanup.policy":
-    "“delete” permanently removes expired records. “compact” permanently removes all but the latest record of each key.",
-};
-
 /** Open the dialog for one row of the API's settings. */
 export function changeSetting(topic, { name, value: current, own, otherwise, doc }) {
   const formatValue = (value) => [
@@ -249,6 +242,7 @@ export function changeSetting(topic, { name, value: current, own, otherwise, doc
       otherwise !== null && [": ", formatValue(otherwise)],
     ),
   };
+  let warning = null;
   openDialog({
     title: `Change ${name}`,
     fields: [
@@ -256,7 +250,7 @@ export function changeSetting(topic, { name, value: current, own, otherwise, doc
       ...(own ? [restoreField] : []),
     ],
     async summary(values) {
-      await apiPost("change-setting", { topic, setting: name, value: next(values) });
+      ({ warning } = await apiPost("change-setting", { topic, setting: name, value: next(values) }));
       return [
         h(
           "p",
@@ -269,11 +263,11 @@ export function changeSetting(topic, { name, value: current, own, otherwise, doc
           formatValue(next(values) ?? otherwise),
         ),
         h("p", { class: "quiet" }, "Current value: ", formatValue(current)),
-        DATA_LOSS_WARNINGS[name] && h("p", { class: "warn" }, DATA_LOSS_WARNINGS[name]),
+        warning && h("p", { class: "warn" }, warning),
       ];
     },
     action: "Change setting",
-    isDangerous: name in DATA_LOSS_WARNINGS,
+    isDangerous: () => warning !== null,
     async act(values) {
       await apiPost("change-setting", { topic, setting: name, value: next(values), execute: 1 });
       showNotice(`Changed ${name} of ${topic}.`);
@@ -321,7 +315,7 @@ export function resetGroup({ name, topics }) {
       ];
     },
     action: "Reset offsets",
-    isDangerous: true,
+    isDangerous: () => true,
     async act({ to: target, topic }) {
       await apiPost("reset-group", { name, to: target, topic, execute: 1 });
       showNotice(`Reset the offsets of group ${name}.`);

@@ -10,6 +10,7 @@ import { h } from "./dom.js";
  *   A field {draw} creates an element that keeps its own state. Without fields, only the confirmation is shown.
  * summary(values): Returns the elements that describe the change. It may call the API.
  * confirmText: Text that the user must type to confirm.
+ * isDangerous(): Whether the change destroys something. It is called after `summary`.
  * act(values): Applies the change.
  */
 export function openDialog({ title, fields = [], summary, confirmText, action, isDangerous, act }) {
@@ -74,7 +75,7 @@ export function openDialog({ title, fields = [], summary, confirmText, action, i
       fields.length ? showForm : close,
       action,
       apply,
-      isDangerous ? "danger strong" : "strong",
+      isDangerous?.() ? "danger strong" : "strong",
     );
   };
 

@@ -65,6 +65,10 @@ class FullDisks:
         self._full: set[str] = set()
         self._too_large: WeakKeyDictionary[Partition, int] = WeakKeyDictionary()  # the last logged segment
 
+    def paths(self) -> list[str]:
+        """Return the directories that were full at their last check."""
+        return sorted(self._full)
+
     async def run(self) -> None:
         """Run until cancelled."""
         with ExitStack() as stack:

@@ -64,7 +64,7 @@ class Upkeep:
         self._deleter = FileDeleter(threads)
         time = RetentionClock(clock, server_time, self._jumps)
         self._retention = Retention(lambda: list(replicas), config, clock, threads, time, self._deleter)
-        self._full_disks = FullDisks(replicas, log_dirs, config, threads, self._retention)
+        self.full_disks = FullDisks(replicas, log_dirs, config, threads, self._retention)
         self.moves = LogMoves(replicas, log_dirs, clock, threads)
         self._missing = MissingLogDirs(
             log_dirs, threads, replicas.on_directory_missing, replicas.on_disk_recovered
@@ -83,7 +83,7 @@ class Upkeep:
             nursery.start_soon(self._retry_failed)
             nursery.start_soon(self._missing.run)
             nursery.start_soon(watch_new_markers, self._replicas, self._log_dirs, self._threads)
-            nursery.start_soon(self._full_disks.run)
+            nursery.start_soon(self.full_disks.run)
             nursery.start_soon(self._run_retention)
             nursery.start_soon(self._run_cleaner)
 

@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 
 RECORD_FILE = re.compile(r"(.+)\.(?:jsonl?|ndjson|csv|tsv|parquet)", re.IGNORECASE)
 NOT_DATA = re.compile(r"[._].*|README.*", re.IGNORECASE)
-"""The files in a folder that are skipped without a notice."""
+"""The files in a folder that are skipped. Any other file must have records."""
 
 
 class TopicRecords(NamedTuple):
@@ -162,9 +162,12 @@ def folder_topics(folder: str) -> Iterator[tuple[str, str]]:
             yield partition[1], folder
         elif not name.startswith(".") and (topic := topic_of(path)) is not None:
             yield topic, path
+        elif os.path.isdir(path) and not os.listdir(path):
+            continue  # An export has such a directory for an empty partition.
         elif not NOT_DATA.fullmatch(name):
-            print_notice(
-                f"--records: skipping {path}, which is not JSON, CSV, Parquet or a folder of parts or segments"
+            raise CommandError(
+                f"{path}: it is not JSON, CSV, Parquet or a folder of parts or segments; convert it, or begin its name"
+                " with _ to skip it"
             )
 
 

@@ -132,7 +132,9 @@ def test_raw_output_prints_bytes_unchanged(
     )
 
 
-def test_only_committed_records_are_consumed(run: Run, broker: Broker) -> None:
+def test_only_committed_records_are_consumed(
+    run: Run, broker: Broker, monkeypatch: pytest.MonkeyPatch
+) -> None:
     run("topic", "create", "orders")
     producer = Producer(broker.client_settings() | {"transactional.id": "shop", "log_level": 0})
     producer.init_transactions(DEADLINE_S)
@@ -146,9 +148,9 @@ def test_only_committed_records_are_consumed(run: Run, broker: Broker) -> None:
     producer.begin_transaction()
     producer.produce("orders", "open")
     producer.flush(DEADLINE_S)
-    assert run("consume", "orders", "--stop-at-end", "--committed").out == "kept\n", (
-        "an open transaction must not block the command"
-    )
+    monkeypatch.setattr("pykbroker.cli.consume.TRANSACTION_WAIT_MS", 0)
+    done = run("consume", "orders", "--stop-at-end", "--committed")
+    assert (done.code, done.out) == (1, "kept\n"), "an open transaction must not block the command"
     producer.abort_transaction(DEADLINE_S)
 
 

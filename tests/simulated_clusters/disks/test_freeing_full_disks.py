@@ -7,6 +7,7 @@ import logging
 import pytest
 import trio
 
+from pykbroker.metrics import health
 from pykbroker.server.partitions.record_deletion import delete_records
 from pykbroker.server.upkeep.full_disks import RESERVE_FILE
 from tests.support.world import full_disks
@@ -80,6 +81,20 @@ async def test_usual_means_frees_the_disks(world, layout, means, segment_bytes, 
         await assert_writes_resume(cluster, 20 + EXPIRY_S * (means == "expiry"))
         await trio.sleep(10)
         assert min(reserves(cluster)) >= 256 * 1024
+
+
+@in_world(delay_s=0.001, within_s=1000)
+async def test_health_fails_while_a_log_directory_is_full(world):
+    async with running(world, "single") as cluster:
+        broker = cluster.brokers[0]
+        await fill(cluster, "DeleteRecords")
+        await trio.sleep(10)
+        (problem,) = await health.cluster_problems(broker)
+        assert problem.endswith("of this broker is full")
+        assert (await health.own_problems(broker), health.cannot_serve_reason(broker)) == ([], None)
+        await full_disks.free(cluster, "bulk", "DeleteRecords")
+        await trio.sleep(20)
+        assert await health.cluster_problems(broker) == []
 
 
 WAITS_FOR_THE_LEADER = pytest.mark.xfail(

@@ -41,7 +41,7 @@ EXACT = [
     *((f"spark-{topic}-{kind}", topic, ()) for topic in TOPICS for kind in ("csv", "parquet")),
     *((f"spark-{topic}-json", topic, BASE64) for topic in TOPICS),
     *((f"spark-text-{kind}", "text", ()) for kind in ("cast-json", "cast-csv", "cast-rfc-csv")),
-    ("spark-compacted-cast-json", "compacted", ()),
+    ("spark-compacted-cast-json", "compacted", ("--header-encoding", "base64")),
     ("spark-text-cast-value-json", "text", BASE64[:2]),
 ]
 
@@ -62,6 +62,7 @@ def test_dump_is_restored_exactly(import_path, name, topic, options):
     [
         ("spark-text-json", "--value-encoding base64"),
         ("spark-text-cast-value-json", "--key-encoding base64"),
+        ("spark-compacted-cast-json", "--header-encoding base64"),
         ("rpk-binary.json", "--value-encoding text"),
     ],
 )
@@ -160,11 +161,59 @@ def test_one_object_of_numbered_members_is_ambiguous(import_text):
     assert ('add "key": null' in messages, values) == (True, [])
 
 
-def test_ignored_parquet_columns_are_reported_once(import_path, tmp_path):
+@pytest.mark.parametrize(
+    ("column", "reason"),
+    [("note", "the columns note are not fields of a record"), ("topic", "several topics (b, c)")],
+)
+def test_parquet_whose_columns_would_be_lost_is_refused(import_path, tmp_path, column, reason):
     pyarrow = pytest.importorskip("pyarrow")
     parquet = pytest.importorskip("pyarrow.parquet")
-    parquet.write_table(pyarrow.table({"value": ["a"], "note": ["b"]}), tmp_path / "a.parquet")
-    assert import_path(tmp_path / "a.parquet")[0].count("Ignoring columns") == 1
+    table = pyarrow.table({"value": ["a", "a"], "checksum": [1, 2], column: ["b", "c"]})
+    parquet.write_table(table, tmp_path / "a.parquet")
+    messages, stored = import_path(tmp_path / "a.parquet")
+    assert (reason in messages, stored) == (True, [])
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        '{"topic": "a", "value": "1"}\n{"topic": "b", "value": "2"}\n',
+        "".join(f'{{"topic": "{name}", "timestamp_type": "CreateTime", "value": "1"}}\n' for name in "ab"),
+        "Topic,value\n" + "a,1\n" * 1500 + "b,2\n",
+    ],
+    ids=["JSON", "export", "CSV"],
+)
+def test_dump_of_several_topics_is_refused(import_text, text):
+    messages, values = import_text(text)
+    assert ("several topics (a, b)" in messages, values) == (True, [])
+
+
+@pytest.mark.parametrize(
+    ("timestamp_type", "options", "header"),
+    [
+        ("CREATE_TIME", (), b"application/json"),
+        (0, (), None),
+        (0, ("--value-encoding", "text"), None),
+        (0, ("--header-encoding", "text"), b"application/json"),
+    ],
+)
+def test_header_that_looks_like_base64_is_not_decoded_on_a_guess(
+    import_path, tmp_path, timestamp_type, options, header
+):
+    headers = [{"key": "content-type", "value": "application/json"}]
+    (tmp_path / "file").write_text(
+        json.dumps({"timestampType": timestamp_type, "value": "a book", "headers": headers})
+    )
+    messages, stored = import_path(tmp_path / "file", *options)
+    assert [each.headers for each in stored] == ([(("content-type", header),)] if header else [])
+    assert header or "--header-encoding text" in messages
+
+
+@pytest.mark.parametrize(
+    ("row", "values"), [("0,[17]", []), ("0,[31 37]", [b"17"]), ("CREATE_TIME,[17]", [b"[17]"])]
+)
+def test_json_array_in_csv_is_not_decoded_as_hex_on_a_guess(import_text, row, values):
+    assert import_text(f"timestampType,value\n{row}\n")[1] == values
 
 
 def test_export_may_continue_with_handwritten_lines(import_path, tmp_path):

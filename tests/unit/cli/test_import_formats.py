@@ -294,9 +294,8 @@ def test_parquet_of_other_tools_is_imported(import_file: Any, tmp_path: Path) ->
             else parquet(tmp_path, Key=text, VALUE=["a book"], **form)
         )
         assert import_file(data, "r.parquet")[1] == ONE * number, form
-    data = parquet(tmp_path, value=["a book"], timestamp=[date(2026, 2, 1)], customer=["x"])
-    stderr, records = import_file(data, "r.parquet")
-    assert "columns that are not record fields: customer" in stderr
+    data = parquet(tmp_path, value=["a book"], timestamp=[date(2026, 2, 1)])
+    _, records = import_file(data, "r.parquet")
     assert records[-1][2] == int(datetime(2026, 2, 1, tzinfo=UTC).timestamp() * 1000)
 
 

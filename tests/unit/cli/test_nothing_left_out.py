@@ -9,9 +9,12 @@ import threading
 import pytest
 from confluent_kafka import Producer
 
-from pykbroker.client import read_ends
+from pykbroker.cli import consume
+from pykbroker.client import read_ends, topic_lookup
+from pykbroker.client.cluster import Cluster
 from pykbroker.client.record_files.segment_files import read_segments
 from pykbroker.client.record_reader import RecordReader
+from pykbroker.server.partitions.partition import Partition
 from tests.support.waiting import DEADLINE_S
 
 OLD_MS = 1_700_000_000_000
@@ -33,10 +36,10 @@ def values(lines):
 def before_first_call(monkeypatch, owner, name, action):
     original = getattr(owner, name)
 
-    def replacement(*arguments):
+    def replacement(*arguments, **options):
         monkeypatch.setattr(owner, name, original)
         action()
-        return original(*arguments)
+        return original(*arguments, **options)
 
     monkeypatch.setattr(owner, name, replacement)
 
@@ -138,3 +141,99 @@ def test_import_reads_a_named_pipe_once(run, broker, tmp_path):
     os.mkfifo(path)
     threading.Thread(target=path.write_text, args=['{"value": "a book"}\n'], daemon=True).start()
     assert run("import", str(path), "--topic", "orders").err == "1 record written to orders\n"
+
+
+@pytest.mark.slower
+def test_consume_prints_what_follows_a_transaction_once_it_has_ended(run, broker, monkeypatch):
+    broker.produce("orders", "first")
+    producer = open_transaction(broker, "slow", "slow")
+    broker.produce("orders", "last")
+    words = "consume", "orders", "--committed", "--stop-at-end"
+    assert run(*words, "--max-messages", "1") == (0, "first\n", "")
+    with monkeypatch.context() as patch:
+        patch.setattr(consume, "TRANSACTION_WAIT_MS", 0)
+        done = run(*words)
+    assert (done.code, done.out, "transaction slow is still open" in done.err) == (1, "first\n", True)
+    before_first_call(monkeypatch, consume, "print_until", lambda: producer.commit_transaction(DEADLINE_S))
+    assert run(*words)[:2] == (0, "first\nslow\nlast\n")
+
+
+@pytest.mark.slower
+def test_consume_never_jumps_over_the_records_that_remain(run, broker, tmp_path, monkeypatch):
+    broker.produce("orders", "a", "b", "c")
+    before_first_call(monkeypatch, consume, "print_until", lambda: delete_before(run, tmp_path, 1))
+    done = run("consume", "orders", "--stop-at-end")
+    assert (done.code, "orders-0: offset 0 is out of range" in done.err) == (1, True)
+    before_first_call(monkeypatch, consume, "follow", lambda: delete_before(run, tmp_path, 2))
+    assert run("consume", "orders", "--max-messages", "1").out == "c\n"
+
+
+@pytest.fixture
+def new_leader(broker, monkeypatch):
+    """The leader of orders-0 does not know its high watermark, as when its followers' disks are full."""
+    broker.create_topic("orders", 2)
+    broker.produce("orders", "a", "b", partition=0)
+    broker.produce("orders", "c", partition=1)
+    monkeypatch.setattr(
+        Partition, "knows_committed_end", property(lambda each: (each.topic, each.index) != ("orders", 0))
+    )
+    monkeypatch.setattr(topic_lookup, "attempts", lambda: range(2))
+
+
+@pytest.mark.slower(keep=2)
+@pytest.mark.parametrize(
+    ("words", "lines"),
+    [
+        ("export orders --to -", 3),
+        ("topic describe orders", 4),
+        ("export orders --to - --until 9999-01-01T00:00Z", 3),
+        ("consume orders --stop-at-end", 3),
+        ("consume orders --stop-at-end --committed", 3),
+    ],
+)
+def test_unknown_high_watermark_delivers_what_can_be_read_and_fails(run, new_leader, words, lines):
+    done = run(*words.split())
+    assert (done.code, done.out.count("\n")) == (1, lines)
+    assert "the high watermark of orders-0 is unknown" in done.err
+
+
+def test_unknown_high_watermark_does_not_affect_other_partitions(run, new_leader):
+    done = run("export", "orders", "--to", "-", "--partition", "1")
+    assert (done.code, values(done.out)) == (0, ["c"])
+
+
+def test_unknown_high_watermark_never_feeds_a_reset(run, new_leader):
+    done = run("group", "reset", "readers", "--topic", "orders", "--to", "latest", "--execute")
+    assert (done.code, done.out, "OFFSET_NOT_AVAILABLE" in done.err) == (1, "", True)
+
+
+def test_delete_records_reports_what_it_has_deleted_despite_an_error(run, new_leader, tmp_path):
+    plan = {"partitions": [{"topic": "orders", "partition": 0, "offset": -1}]}
+    (tmp_path / "plan.json").write_text(json.dumps(plan))
+    done = run("kafka-delete-records", "--offset-json-file", str(tmp_path / "plan.json"))
+    assert (done.code, "the records before offset 2 are deleted" in done.out) == (1, True)
+
+
+@pytest.mark.parametrize(
+    "words",
+    [
+        "group reset readers --topic orders --to earliest --execute",
+        "kafka-get-offsets --topic orders",
+        "import - --topic orders",
+    ],
+)
+def test_partition_without_a_leader_is_not_left_out_silently(run, broker, monkeypatch, words):
+    broker.create_topic("orders", 2)
+    metadata = Cluster.metadata
+
+    def without_a_leader(cluster, request):
+        response = metadata(cluster, request)
+        for topic in response.topics:
+            for partition in topic.partitions:
+                if (topic.name, partition.partition_index) == ("orders", 1):
+                    partition.leader_id = -1
+        return response
+
+    monkeypatch.setattr(Cluster, "metadata", without_a_leader)
+    done = run(*words.split())
+    assert (done.code, "there is no leader of orders-1" in done.err) == (1, True)

@@ -35,6 +35,16 @@ def test_topic_is_restored_with_its_offsets(run_plain: Run, tmp_path: Path) -> N
         assert new.records("orders") == kept
 
 
+def test_recover_fails_if_another_topic_has_taken_the_name(run_plain: Run, tmp_path: Path) -> None:
+    for name in ("old", "new"):
+        with Broker(data_dir=str(tmp_path / name)) as broker:
+            broker.produce("orders", name)
+    (tmp_path / "old/log/orders-0").rename(tmp_path / f"new/log/orders-0.{'0' * 32}-stray")
+    done = run_plain("recover", "--data-dir", str(tmp_path / "new"))
+    assert (done.code, done.err) == (1, "pykbroker: some logs of 1 topic were not restored\n")
+    assert "another topic has this name" in done.out
+
+
 @pytest.mark.parametrize("codec", ["none", "gzip"])
 def test_deleted_records_of_the_first_batch_are_not_exported(
     run_plain: Run, tmp_path: Path, codec: str

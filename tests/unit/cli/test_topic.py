@@ -17,10 +17,21 @@ from wire.messages.delete_topics import DeletableTopicResult
 def test_each_alias_lists_topics(words: str, run: Run) -> None:
     run("topic", "create", "orders", "--partitions", "3")
     done = run(*words.split())
-    assert done.out == "NAME    PARTITIONS  REPLICAS\norders           3         1\n"
+    assert done.out == "NAME    PARTITIONS  REPLICAS  SIZE\norders           3         1  0 B\n"
     assert run(*words.split(), "--output", "json").json == [
-        {"name": "orders", "partitions": 3, "replicas": 1}
+        {"name": "orders", "partitions": 3, "replicas": 1, "bytes": 0}
     ]
+
+
+def test_sizes_are_shown_if_the_broker_reports_them(run: Run, broker: Broker) -> None:
+    broker.create_topic("orders", 2)
+    for partition in (0, 1):
+        broker.produce("orders", b"x" * 2000, partition=partition)
+    assert run("topics").out.endswith("  4.1 kB\n")
+    assert run("topic", "describe", "orders").out.count("  2.1 kB\n") == 2
+    with broker.faults.on("DescribeLogDirs").fail("CLUSTER_AUTHORIZATION_FAILED"):
+        done = run("topics", "--output", "json")
+    assert (done.code, done.json[0]["bytes"]) == (0, None)
 
 
 def test_empty_list_suggests_how_to_create_a_topic(run: Run) -> None:
@@ -35,7 +46,15 @@ def test_topic_is_created_described_altered_and_deleted(run: Run, broker: Broker
     (described,) = run("topic", "describe", "orders", "--output", "json").json
     assert described["settings"] == {"retention.ms": "60000"}
     assert described["partitions"] == [
-        {"partition": 0, "leader": 0, "replicas": [0], "in_sync": [0], "first_offset": 0, "end_offset": 1}
+        {
+            "partition": 0,
+            "leader": 0,
+            "replicas": [0],
+            "in_sync": [0],
+            "first_offset": 0,
+            "end_offset": 1,
+            "bytes": 74,
+        }
     ]
     run("topic", "alter", "orders", "--partitions", "2", "--yes", "--unset", "retention.ms")
     table = run("topic", "describe", "orders").out

@@ -88,9 +88,10 @@ def test_export_is_loaded_unchanged(run, broker, tmp_path, name):
     broker.produce("orders", '{"base64": "YQ=="}', "YQ==")
     before = broker.records("orders")
     is_segments = name == "segments"
-    target = tmp_path if is_segments else tmp_path / name
+    folder = tmp_path / "seed"
+    target = folder if is_segments else folder / name
     assert run("export", "orders", "--to", str(target), *["--format", "segments"] * is_segments).code == 0
-    for option in (tmp_path, f"orders={target}"):
+    for option in (folder, f"orders={target}"):
         broker.delete_topic("orders")
         load_option(broker, option)
         assert broker.records("orders") == before
@@ -99,7 +100,7 @@ def test_export_is_loaded_unchanged(run, broker, tmp_path, name):
 def test_folder_loads_each_file_into_the_topic_of_its_name(broker, tmp_path, capsys):
     write(tmp_path / "orders.v1.jsonl", {"value": "a"})
     (tmp_path / "stock.csv").write_text("key,value\nlamp,4\n")
-    for name in ("README.md", ".gitkeep", "notes.txt"):
+    for name in ("README.md", ".gitkeep", "_notes.txt"):
         (tmp_path / name).write_text("")
     load_option(
         broker,
@@ -110,9 +111,15 @@ def test_folder_loads_each_file_into_the_topic_of_its_name(broker, tmp_path, cap
     assert [*broker.topics] == ["jobs", "orders.v1", "stock"]
     assert (values(broker, "orders.v1"), len(values(broker, "jobs"))) == ([b"a"], 5)
     assert values(broker, "stock") == [b"4", b"5", b"5"]
-    assert [line.split()[2] for line in capsys.readouterr().err.splitlines()] == [
-        f"{tmp_path / 'notes.txt'},"
-    ]
+    assert not capsys.readouterr().err
+
+
+def test_folder_with_an_unreadable_file_loads_nothing(broker, tmp_path):
+    write(tmp_path / "prices.jsonl", {"value": "a"})
+    (tmp_path / "orders.jsonl.gz").write_bytes(b"")
+    with pytest.raises(StartError, match=r"orders\.jsonl\.gz: it is not JSON"):
+        load_option(broker, tmp_path)
+    assert not broker.topics
 
 
 def test_only_a_stored_topic_with_records_is_skipped(broker, tmp_path, capsys):

@@ -187,7 +187,7 @@ def shrinking(scene):
     scene.delete_before(2)
     reserve = DiskReserve(scene.disk, "/data/log0/pykbroker.reserve", 4096)
     reserve.fill()
-    return lambda: scene.broker.upkeep._full_disks._shrink_segments([scene.broker.partition()], reserve)
+    return lambda: scene.broker.upkeep.full_disks._shrink_segments([scene.broker.partition()], reserve)
 
 
 def moving(scene):
