@@ -28,6 +28,7 @@ from pykbroker.client.record_receiver import (
     partition_runs,
 )
 from pykbroker.client.topic_lookup import partitions_by_key, require_topics, select_partitions
+from pykbroker.installation.collector import rare_collections
 from pykbroker.text.terminal import decode_for_display, escape_line, escape_lines, escape_utf8_lines
 from wire.records import json_lines
 from wire.records.record import Record
@@ -45,6 +46,7 @@ Offsets = Mapping[TopicPartition, int]
     "pykbroker consume orders --partition 0 --from 42 --max-messages 1 --output json",
     "pykbroker consume orders --schema-registry http://127.0.0.1:8081",
 )
+@rare_collections()
 def consume(
     topic: str = argument(),
     start: str = option(

@@ -22,6 +22,7 @@ from pykbroker.client.record_files.parquet_file import ParquetFile
 from pykbroker.client.record_files.segment_files import SegmentFiles
 from pykbroker.client.record_reader import RecordReader
 from pykbroker.client.topic_lookup import require_topics, select_partitions
+from pykbroker.installation.collector import rare_collections
 from pykbroker.text.words import pluralize
 from wire.records.json_lines import to_json_line
 
@@ -78,6 +79,7 @@ class JsonLinesFile:
     "pykbroker export orders clients --to backup/ --format segments",
     "pykbroker export orders --to - --from -1000",
 )
+@rare_collections()
 def export(
     topics: tuple[str, ...] = argument("TOPIC..."),
     target: str = option(

@@ -23,6 +23,7 @@ from pykbroker.client.record_files.import_source import read_source
 from pykbroker.client.record_files.partitioning import AssignedChunk, MissingPartition, assign_partitions
 from pykbroker.client.record_writer import RecordWriter
 from pykbroker.client.retention import RetentionCheck, WouldExpire
+from pykbroker.installation.collector import rare_collections
 from pykbroker.text.words import pluralize
 
 DUPLICATE_WARNING = "importing again could duplicate them"
@@ -35,6 +36,7 @@ DUPLICATE_WARNING = "importing again could duplicate them"
     "pykbroker import backup/ --topic orders --resume",
     "pykbroker import - --topic orders < orders.jsonl",
 )
+@rare_collections()
 def import_records(
     source: str = argument("FILE|DIR"),
     topic: str = option("NAME", "The topic to write to, which must exist."),
@@ -83,11 +85,12 @@ def import_records(
         hint = "--resume writes only the missing records of this file, and --append writes all of them"
         raise CommandError(f"topic {topic} already has {count}, and {DUPLICATE_WARNING}; {hint}")
 
-    def read_chunks(is_first_pass: bool) -> Iterator[AssignedChunk]:
+    retention = None if allow_expired else RetentionCheck.for_topic(cluster, topic)
+
+    def read_chunks(is_first_pass: bool, allows_outlines: bool = False) -> Iterator[AssignedChunk]:
+        options.allows_outlines = allows_outlines
         chunks = assign_partitions(read_source(source, topic, options), writer.partitions, by_key, topic)
-        if allow_expired or not is_first_pass:
-            return chunks
-        return check_retention(chunks, RetentionCheck.for_topic(cluster, topic), topic)
+        return check_retention(chunks, retention, topic) if retention and is_first_pass else chunks
 
     if dry_run:
         counts = Counter[int]()
@@ -97,7 +100,8 @@ def import_records(
         print_notice("Nothing was written.")
         return
     if not is_pipe:
-        check_file(read_chunks(is_first_pass=True))
+        needs_records = by_key or (retention is not None and retention.limits_size)
+        check_file(read_chunks(is_first_pass=True, allows_outlines=not needs_records))
     if resume:
         require_prefix(read_chunks(is_first_pass=False), tails, f"topic {topic}", source)
     imported = {number: each.end for number, each in tails.items()}

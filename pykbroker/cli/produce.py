@@ -4,22 +4,23 @@ from __future__ import annotations
 
 import os
 import sys
+from collections.abc import Sequence
+from itertools import repeat
 
 from pykbroker.cli.client_options import CLUSTER, Cluster, parse_pairs
 from pykbroker.cli.command_tree import command
 from pykbroker.cli.options import argument, option, options
 from pykbroker.cli.progress import Progress
-from pykbroker.cli.record_lines import LineFormat, numbered_lines, to_unicode
+from pykbroker.cli.record_lines import LineFormat, line_blocks, to_unicode
 from pykbroker.cli.schema_options import SchemaOptions
 from pykbroker.client.errors import CommandError, print_notice
 from pykbroker.client.record_sender import ANY_PARTITION, RecordSender
 from pykbroker.client.topic_lookup import require_topics
 from pykbroker.client.topic_requests import auto_create_unless_typo
+from pykbroker.installation.collector import rare_collections
 from pykbroker.processes.standard_streams import stdin_reader
 from pykbroker.text.words import pluralize
 
-POLL_INTERVAL_RECORDS = 1000
-"""The number of records after which the producer handles its delivery reports."""
 CODECS = ("none", "gzip", "snappy", "lz4", "zstd")
 
 
@@ -30,6 +31,7 @@ CODECS = ("none", "gzip", "snappy", "lz4", "zstd")
     "pykbroker produce orders 'a book' --key 42 --header source=shop",
     """pykbroker produce orders '{"id": 7}' --schema-registry http://127.0.0.1:8081""",
 )
+@rare_collections()
 def produce(
     topic: str = argument(),
     values: tuple[str, ...] = argument("[VALUE]..."),
@@ -71,10 +73,21 @@ def produce(
         else:
             if sys.stdin.isatty():
                 print_notice("Each line becomes a record. Press Ctrl-D to finish.")
-            for number, line in numbered_lines(stdin_reader(sender.poll)):
-                if not line_format.skips(line):
-                    sender.send(number, line_format.record(line, number), target)
-                if number % POLL_INTERVAL_RECORDS == 0:
-                    sender.poll()
-                    progress.update(f"{sender.written:,} records")
+            for first_number, lines in line_blocks(stdin_reader(sender.poll)):
+                send_lines(sender, line_format, first_number, lines, target)
+                sender.poll()
+                progress.update(f"{sender.written:,} records")
     print_notice(f"{pluralize(sender.written, 'record')} written to {topic}")
+
+
+def send_lines(
+    sender: RecordSender, line_format: LineFormat, first_number: int, lines: Sequence[bytes], partition: int
+) -> None:
+    if line_format.is_verbatim:
+        sender.send_all(
+            first_number, zip(repeat(line_format.key), lines, repeat(line_format.headers)), partition
+        )
+        return
+    for number, line in enumerate(lines, first_number):
+        if not line_format.skips(line):
+            sender.send(number, line_format.record(line, number), partition)

@@ -33,6 +33,13 @@ class LineFormat(NamedTuple):
     serialize_key: Callable[[bytes], bytes] | None = None
     serialize_value: Callable[[bytes], bytes] | None = None
 
+    @property
+    def is_verbatim(self) -> bool:
+        """Whether each line is a record's value as it is."""
+        return (
+            not self.separator and self.null is None and not self.serialize_key and not self.serialize_value
+        )
+
     def skips(self, line: bytes) -> bool:
         """Return whether a line is blank where JSON is expected."""
         return self.serialize_value is not None and not line.strip() and line != self.null
@@ -78,16 +85,22 @@ def excerpt(line: bytes) -> str:
     return line[:60].decode(errors="replace")
 
 
-def numbered_lines(read: Callable[[int], bytes]) -> Iterator[tuple[int, bytes]]:
-    """Yield the lines of standard input, numbered from 1. `read` is passed to `InputLines`."""
+def line_blocks(read: Callable[[int], bytes]) -> Iterator[tuple[int, list[bytes]]]:
+    """Yield the lines of standard input as they arrive, with the number of the first. `read` is passed to `InputLines`."""
     lines = InputLines(read)
     while not lines.is_at_end:
         first_number = lines.count + 1
         try:
-            batch = lines.read_lines()
+            block = lines.read_lines()
         except ValueError as error:
             raise CommandError(f"standard input: {error}") from None
-        yield from enumerate(batch, first_number)
+        yield first_number, block
+
+
+def numbered_lines(read: Callable[[int], bytes]) -> Iterator[tuple[int, bytes]]:
+    """Yield the lines of `line_blocks` one by one, numbered from 1."""
+    for first_number, block in line_blocks(read):
+        yield from enumerate(block, first_number)
 
 
 def to_unicode(name: str) -> str:

@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from typing import NamedTuple
+from itertools import repeat
+from operator import attrgetter
+from typing import Any, NamedTuple
 
 from wire.records.batch import read_header
 from wire.records.compression import MAX_LIMIT
+from wire.records.json_lines import LOG_APPEND_TIME
 from wire.records.record import Record, read_records
 
 RECORD_OVERHEAD_BYTES = 20  # an estimate of the bytes around the key and the value
@@ -40,7 +44,9 @@ class RecordChunk(NamedTuple):
     def has_record_before(self, time_ms: int) -> bool:
         """Return whether a record has an earlier timestamp. Of an undecoded batch, only the first and the latest count."""
         if self.records is not None:
-            return any(0 <= record.timestamp < time_ms for record in self.records)
+            return any(
+                0 <= timestamp < time_ms for timestamp in {*map(attrgetter("timestamp"), self.records)}
+            )
         header = read_header(self.batch or b"")
         return 0 <= header.base_timestamp < time_ms or 0 <= header.max_timestamp < time_ms
 
@@ -56,6 +62,23 @@ def estimated_size(record: Record) -> int:
     for name, value in record.headers:
         size += RECORD_OVERHEAD_BYTES + len(name) + len(value or b"")
     return size
+
+
+def chunks_of_columns(
+    partitions: Sequence[int | None], timestamp_types: Sequence[str], columns: Sequence[Sequence[Any]]
+) -> list[RecordChunk]:
+    """Return one chunk for each partition. `columns` has a sequence for each field of a Record."""
+    # This creates the records twice as fast as calling the class.
+    records = map(tuple.__new__, repeat(Record), zip(*columns, strict=True))
+    by_partition: dict[int | None, list[Any]] = defaultdict(list)
+    for partition, record in zip(partitions, records, strict=True):
+        by_partition[partition].append(record)
+
+    append_time_partitions = set()
+    if LOG_APPEND_TIME in timestamp_types:
+        rows = zip(partitions, timestamp_types, strict=True)
+        append_time_partitions = {partition for partition, kind in rows if kind == LOG_APPEND_TIME}
+    return list(to_chunks(by_partition, append_time_partitions))
 
 
 def to_chunks(

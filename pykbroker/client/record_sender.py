@@ -10,7 +10,8 @@ block later ones. Any other error would affect all records, and ends the command
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from functools import partial
 from typing import NamedTuple
 
 from confluent_kafka import KafkaError, KafkaException, Producer
@@ -62,6 +63,12 @@ class OutgoingRecord(NamedTuple):
     headers: Sequence[tuple[str, bytes | None]] = ()
 
 
+RecordFields = tuple[bytes | None, bytes | None, Sequence[tuple[str, bytes | None]]]
+"""An OutgoingRecord, or a plain tuple of its fields, which is cheaper to create."""
+SentRecord = tuple[int, RecordFields, int]
+"""A record with its number and its partition."""
+
+
 class RecordSender:
     """A context manager that sends records, and waits on exit until each is acknowledged or has failed.
 
@@ -81,7 +88,7 @@ class RecordSender:
         self._last_progress_ms = self._clock.monotonic_ms()  # when a record was last acknowledged
         self._has_reported_stall = False
         self._failure: CommandError | None = None
-        self._to_resend: deque[tuple[int, OutgoingRecord, int]] = deque()
+        self._to_resend: deque[SentRecord] = deque()
         configured = {**cluster.client.values, **overrides}
         # Idempotence prevents duplicates after a disconnect, but requires acks=all and retries.
         is_idempotent = configured.get("acks", "all") in ("all", "-1") and configured.get("retries") != "0"
@@ -93,26 +100,15 @@ class RecordSender:
         settings = librdkafka_settings(cluster, defaults, overrides)
         self._producer = create_client(Producer, settings | {"error_cb": self._outage.on_error})
 
-    def send(self, number: int, record: OutgoingRecord, partition: int = ANY_PARTITION) -> None:
+    def send(self, number: int, record: RecordFields, partition: int = ANY_PARTITION) -> None:
         """Queue a record, blocking while the buffer is full. Raise CommandError if an earlier one failed fatally."""
-
-        def delivered(error: KafkaError | None, _: object) -> None:
-            if error is None:
-                self.written += 1
-                self._last_progress_ms = self._clock.monotonic_ms()
-                if self._outage.is_down:
-                    self._outage.end()
-            elif error.code() == SAME_BATCH_AS_INVALID:
-                self._to_resend.append((number, record, partition))
-            else:
-                self._on_failure(number, error)
-
+        key, value, headers = record
+        on_delivery = partial(self._on_delivery, (number, record, partition))
         while True:
             self._raise_if_failed()
             try:
-                key, value, headers = record
                 self._producer.produce(
-                    self._topic, value, key, partition, delivered, headers=list(headers) or None
+                    self._topic, value, key, partition, on_delivery, headers=list(headers) or None
                 )
                 return
             except BufferError:
@@ -120,6 +116,33 @@ class RecordSender:
                 self._check_progress()
             except KafkaException as error:
                 return self._on_failure(number, error.args[0])
+
+    def send_all(
+        self, first_number: int, records: Iterable[RecordFields], partition: int = ANY_PARTITION
+    ) -> None:
+        """Call `send` for consecutively numbered records, but faster for those without headers that are queued at once."""
+        self._raise_if_failed()
+        produce = self._producer.produce
+        topic = self._topic
+        on_delivery = self._on_delivery
+        for number, record in enumerate(records, first_number):
+            key, value, headers = record
+            if not headers:
+                try:
+                    produce(topic, value, key, partition, partial(on_delivery, (number, record, partition)))
+                    continue
+                except (BufferError, KafkaException):
+                    pass  # `send` waits, or reports the error.
+            self.send(number, record, partition)
+
+    def _on_delivery(self, sent: SentRecord, error: KafkaError | None, _message: object) -> None:
+        if error is None:
+            self.written += 1
+        elif error.code() == SAME_BATCH_AS_INVALID:
+            self._to_resend.append(sent)
+        else:
+            number, _, _ = sent
+            self._on_failure(number, error)
 
     def poll(self) -> None:
         """Handle delivery reports, and resend the valid records of rejected batches."""
@@ -138,8 +161,9 @@ class RecordSender:
 
     def _wait(self, method: Callable[[float], int], timeout_s: float) -> int:
         """Call the producer's `poll` or `flush`, and remember a fatal error for `_raise_if_failed`."""
+        written = self.written
         try:
-            return method(timeout_s)
+            result = method(timeout_s)
         except (KafkaException, SystemError) as raised:
             # If confluent-kafka runs a callback while its exception is pending, Python wraps that in a SystemError.
             cause: BaseException | None = raised
@@ -149,6 +173,10 @@ class RecordSender:
                 raise
             self._failure = self._convert(cause.args[0], f"cannot write to {self._topic}")
             return 0
+        if self.written > written:
+            self._last_progress_ms = self._clock.monotonic_ms()
+            self._outage.end()
+        return result
 
     def _convert(self, error: KafkaError, subject: str) -> CommandError:
         """Convert an error. InitProducerId reports a missing WRITE permission as CLUSTER_AUTHORIZATION_FAILED."""

@@ -77,6 +77,10 @@ class RetentionCheck:
             )
         return cls(topic, settings.get(topic, {}))
 
+    @property
+    def limits_size(self) -> bool:
+        return self._retention.max_bytes >= 0
+
     def add(self, partition: int, chunk: RecordChunk) -> None:
         """Raise WouldExpire if the chunk is too old, or if the partition's chunks have become too large."""
         max_age_ms, max_bytes, _ = self._retention
@@ -90,7 +94,7 @@ class RetentionCheck:
                 "retention.ms",
             )
 
-        if max_bytes >= 0:
+        if self.limits_size:
             self._sizes[partition] += chunk.size
             if self._sizes[partition] > max_bytes:
                 raise WouldExpire(

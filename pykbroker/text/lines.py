@@ -84,7 +84,9 @@ class InputLines:
             lines.append(b"".join(self._rest))
             self._rest = []
         self.count += len(lines)
-        lines = [line.removesuffix(b"\r") for line in lines]
+        # The first line may have begun in earlier data.
+        if lines and (b"\r" in data or lines[0].endswith(b"\r")):
+            lines = [line.removesuffix(b"\r") for line in lines]
         # Concatenated files have one byte order mark each.
         return [line.removeprefix(codecs.BOM_UTF8) for line in lines] if self._has_bom else lines
 

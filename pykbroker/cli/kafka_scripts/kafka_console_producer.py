@@ -15,13 +15,15 @@ from pykbroker.cli.kafka_scripts.schema_properties import (
 )
 from pykbroker.cli.kafka_scripts.script import ignored_options, merge_properties, script
 from pykbroker.cli.options import Options, flag, one_of, option, options
-from pykbroker.cli.produce import CODECS, POLL_INTERVAL_RECORDS
+from pykbroker.cli.produce import CODECS
 from pykbroker.cli.record_lines import numbered_lines
 from pykbroker.client.errors import CommandError
 from pykbroker.client.record_sender import OutgoingRecord, RecordSender
 from pykbroker.client.topic_requests import auto_create
 from pykbroker.processes.standard_streams import stdin_reader
 
+POLL_INTERVAL_RECORDS = 1000
+"""The number of records after which the producer handles its delivery reports."""
 LINE_READER_DEFAULTS = {
     "parse.key": "false",
     "parse.headers": "false",

@@ -22,6 +22,7 @@ class ImportOptions:
         encodings: The encoding of "key", "value" and "headers" (byte_encodings.py), once it is chosen or detected.
         csv_escape: The character that escapes a quote in CSV, once it is chosen or detected.
         now_ms: The timestamp of records that have none.
+        allows_outlines: The current pass needs only the partitions, the counts and the oldest timestamps.
         has_value: A record with a field `value` has been read.
         omitted_value: Where the first record without that field is.
     """
@@ -31,6 +32,7 @@ class ImportOptions:
     encodings: dict[str, str] = field(default_factory=dict)
     csv_escape: str | None = None
     now_ms: int = field(default_factory=lambda: SystemClock().now_ms())
+    allows_outlines: bool = False
     has_value: bool = False
     omitted_value: str | None = None
     _topics: set[str] = field(default_factory=set)

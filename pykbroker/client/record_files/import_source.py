@@ -11,7 +11,7 @@ from contextlib import suppress
 from io import BufferedReader
 from itertools import chain, dropwhile
 from json import loads
-from typing import Any, cast
+from typing import Any, NamedTuple, cast
 
 from pykbroker.client.errors import CommandError
 from pykbroker.client.record_chunks import RecordChunk
@@ -23,6 +23,7 @@ from pykbroker.client.record_files.csv_records import (
     without_doubled_backslashes,
 )
 from pykbroker.client.record_files.csv_rows import SEPARATOR_LINE, find_table_header, read_table
+from pykbroker.client.record_files.export_documents import convert_export, outline_export
 from pykbroker.client.record_files.foreign_records import SPARK_FIELD, JsonNumber, kcat_record
 from pykbroker.client.record_files.import_options import ImportOptions
 from pykbroker.client.record_files.parquet_file import read_parquet
@@ -60,6 +61,13 @@ UNSUPPORTED_FORMATS = {
 """Maps the magic bytes of unsupported files to the error message."""
 
 PART_PREFIX = "part-"  # of the files in a folder that Spark has written
+
+
+class Block(NamedTuple):
+    """Consecutive lines, and the number of the first."""
+
+    number: int
+    lines: list[bytes]
 
 
 def read_source(path: str, topic: str, options: ImportOptions) -> Iterator[RecordChunk]:
@@ -141,16 +149,17 @@ def read_text(file: BufferedReader, name: str, topic: str, options: ImportOption
     """Read JSON Lines, JSON documents or CSV. Errors name the line."""
     blocks = numbered_blocks(InputLines(lambda _: file.read1(READ_BYTES), MAX_LINE_BYTES))
     try:
-        first = next(blocks, [])
+        first = next(blocks, Block(1, []))
         blocks = chain([first], blocks)
-        if first and JSON_START.match(first[0][1]):
+        if first.lines and JSON_START.match(first.lines[0]):
             options.require_csv(name, "JSON")
-        if not first or is_json_lines(first[0][1]):
-            for lines in blocks:
-                yield from line_chunks(lines, name, options)
+        if not first.lines or is_json_lines(first.lines[0]):
+            for block in blocks:
+                yield from line_chunks(block, name, options)
             return
-        begin, line = first[0]
-        texts = decode_lines(chain.from_iterable(blocks))
+        begin = first.number
+        line = first.lines[0]
+        texts = decode_lines(chain.from_iterable(enumerate(each.lines, each.number) for each in blocks))
         if line.lstrip()[:1] in (b"{", b"[") and not options.is_table:
             documents = parse_json_stream(texts, MAX_LINE_BYTES, begin, JsonNumber)
             origin = Origin.JSON
@@ -161,17 +170,16 @@ def read_text(file: BufferedReader, name: str, topic: str, options: ImportOption
         raise CommandError(f"{name}, {error}") from None
 
 
-def numbered_blocks(lines: InputLines) -> Iterator[list[tuple[int, bytes]]]:
+def numbered_blocks(lines: InputLines) -> Iterator[Block]:
     """Yield blocks of numbered lines as they arrive, without leading blank lines. Raise ValueError."""
     has_started = False
     while not lines.is_at_end:
-        number = lines.count
-        block = [*enumerate(lines.read_lines(), number + 1)]
+        block = lines.read_lines()
         if not has_started:
-            block = [*dropwhile(lambda each: not each[1].strip(), block)]
+            block = [*dropwhile(lambda line: not line.strip(), block)]
             has_started = bool(block)
         if block:
-            yield block
+            yield Block(lines.count - len(block) + 1, block)
 
 
 def is_json_lines(first: bytes) -> bool:
@@ -226,17 +234,29 @@ def document_chunks(
     yield from convert_documents(part, name, options, origin)
 
 
-def line_chunks(
-    lines: Sequence[tuple[int, bytes]], name: str, options: ImportOptions
-) -> Iterator[RecordChunk]:
+def line_chunks(block: Block, name: str, options: ImportOptions) -> Iterator[RecordChunk]:
     """Convert JSON Lines to chunks. The records before a malformed line are yielded before the error is raised."""
-    lines = [each for each in lines if each[1].strip(BLANK)]
-    documents = parse_as_array([line for _, line in lines])
-    if documents is not None:
-        yield from convert_documents(
-            [*zip([number for number, _ in lines], documents, strict=True)], name, options
-        )
-        return
+    documents = None
+    converted = outline_export(block.lines) if options.allows_outlines else None
+    if converted is None:
+        documents = parse_as_array(block.lines)
+    if documents is not None and not options.encodings:
+        converted = convert_export(documents)
+
+    if converted is not None:
+        topics, chunks = converted
+        options.require_one_topic(name, topics)
+        options.has_value = True
+        yield from chunks
+    elif documents is not None:
+        yield from convert_documents([*enumerate(documents, block.number)], name, options)
+    else:
+        yield from single_line_chunks(block, name, options)
+
+
+def single_line_chunks(block: Block, name: str, options: ImportOptions) -> Iterator[RecordChunk]:
+    """Parse lines one by one, because some are blank or malformed."""
+    lines = [(number, line) for number, line in enumerate(block.lines, block.number) if line.strip(BLANK)]
     parsed: list[NumberedValue] = []
     failure = None
     for number, line in lines:

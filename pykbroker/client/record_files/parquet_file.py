@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from types import NoneType
 from typing import Any
 
 from pykbroker.client.errors import CommandError
-from pykbroker.client.record_chunks import RecordChunk, to_chunks
+from pykbroker.client.record_chunks import RecordChunk, chunks_of_columns
 from pykbroker.client.record_files.foreign_records import (
     canonical_field,
     is_ignored_field,
@@ -28,7 +28,7 @@ from wire.records.json_lines import (
     MAX_PARTITION,
     require_integer,
 )
-from wire.records.record import Header, Record
+from wire.records.record import Header
 
 MAX_ROW_GROUP_ROWS = 65_536
 """The size of a row group, which is smaller if the values are large."""
@@ -150,7 +150,7 @@ def map_columns(names: Sequence[str]) -> dict[str, str]:
     return {field: name for field, name in columns.items() if field in FIELDS}
 
 
-def table_chunks(pa: Any, batch: Any, columns: Mapping[str, str], now_ms: int) -> Iterator[RecordChunk]:
+def table_chunks(pa: Any, batch: Any, columns: Mapping[str, str], now_ms: int) -> list[RecordChunk]:
     """Convert a batch of rows to chunks. Raise ArrowException or ValueError if a column has the wrong type."""
     count = len(batch)
 
@@ -160,36 +160,39 @@ def table_chunks(pa: Any, batch: Any, columns: Mapping[str, str], now_ms: int) -
         array = batch.column(columns[name])
         return values_of(array)
 
-    timestamp_types = column(
-        "timestamp_type",
-        lambda found: [
-            parse_timestamp_type(CREATE_TIME if each is None else each) for each in found.to_pylist()
-        ],
-        CREATE_TIME,
-    )
     has_timestamp_types = "timestamp_type" in columns
-    found: dict[int | None, list[Record]] = defaultdict(list)
-    append_time_partitions = set()
-    rows = zip(
-        column("partition", lambda found: integer_column(pa, found, "partition", 0, MAX_PARTITION), None),
-        column("offset", lambda found: integer_column(pa, found, "offset", -1, MAX_INT64), -1),
+    offsets = column("offset", lambda found: integer_column(pa, found, "offset", -1, MAX_INT64), None)
+    fields = (
+        [-1 if offset is None else offset for offset in offsets],
         column("timestamp", lambda found: timestamp_column(pa, found, has_timestamp_types), now_ms),
-        timestamp_types,
         column("key", lambda found: bytes_column(found, columns["key"]), None),
         column("value", lambda found: bytes_column(found, columns["value"]), None),
-        column("headers", lambda found: list(map(convert_headers, found.to_pylist())), ()),
-        strict=True,
+        column("headers", headers_column, ()),
     )
-    for partition, offset, timestamp, timestamp_type, key, value, headers in rows:
-        found[partition].append(Record(-1 if offset is None else offset, timestamp, key, value, headers))
-        if timestamp_type == LOG_APPEND_TIME:
-            append_time_partitions.add(partition)
-    yield from to_chunks(found, append_time_partitions)
+    partitions = column(
+        "partition", lambda found: integer_column(pa, found, "partition", 0, MAX_PARTITION), None
+    )
+    return chunks_of_columns(partitions, column("timestamp_type", timestamp_type_column, CREATE_TIME), fields)
+
+
+def timestamp_type_column(column: Any) -> list[str]:
+    distinct = column.unique().to_pylist()
+    parsed = [parse_timestamp_type(CREATE_TIME if each is None else each) for each in distinct]
+    if len(parsed) == 1:
+        return parsed * len(column)
+    return [parsed[distinct.index(each)] for each in column.to_pylist()]
+
+
+def headers_column(column: Any) -> list[Sequence[Header]]:
+    return [convert_headers(each) if each else () for each in column.to_pylist()]
 
 
 def integer_column(pa: Any, column: Any, name: str, minimum: int, maximum: int) -> list[int | None]:
-    values = column.cast(pa.int64()).to_pylist()
-    return [None if each is None else require_integer(each, name, minimum, maximum) for each in values]
+    values: list[Any] = column.cast(pa.int64()).to_pylist()
+    if distinct := {*values} - {None}:
+        require_integer(min(distinct), name, minimum, maximum)
+        require_integer(max(distinct), name, minimum, maximum)
+    return values
 
 
 def timestamp_column(pa: Any, column: Any, is_in_ms: bool) -> list[Any]:
@@ -203,7 +206,9 @@ def timestamp_column(pa: Any, column: Any, is_in_ms: bool) -> list[Any]:
 
 def bytes_column(column: Any, name: str) -> list[bytes | None]:
     """Convert a text or binary column to bytes. Raise ValueError for other types, since a number is ambiguous."""
-    values = column.to_pylist()
+    values: list[Any] = column.to_pylist()
+    if {*map(type, values)} <= {bytes, NoneType}:
+        return values
     invalid = next((each for each in values if not isinstance(each, str | bytes | None)), None)
     if type(invalid) in (int, float):
         meanings = f"the text {str(invalid)!r} or the bytes that a serializer would write"
@@ -217,7 +222,7 @@ def bytes_column(column: Any, name: str) -> list[bytes | None]:
 
 def convert_headers(value: Any) -> list[Header]:
     headers: list[Header] = []
-    for name, content in parse_headers(value or []):
+    for name, content in parse_headers(value):
         if not isinstance(name, str | bytes) or not isinstance(content, str | bytes | None):
             raise ValueError("the name and the value of a header must be text or binary")
         text = name if isinstance(name, str) else name.decode("utf-8", "surrogateescape")

@@ -22,7 +22,7 @@ from pykbroker.client.record_files.foreign_records import (
     with_json_as_text,
 )
 from pykbroker.client.record_files.import_options import ImportOptions
-from wire.records.json_lines import CREATE_TIME, record_from_json, to_json_value
+from wire.records.json_lines import record_from_json, to_json_value
 from wire.records.record import Record
 
 NumberedValue = tuple[int, Any]
@@ -50,12 +50,6 @@ def convert_documents(
     values: Sequence[NumberedValue], name: str, options: ImportOptions, origin: Origin = Origin.JSON
 ) -> Iterator[RecordChunk]:
     """Convert a batch of documents. The records before a malformed one are yielded before the error is raised."""
-    if chunks := convert_export(values, options):
-        options.has_value = True
-        options.require_one_topic(name, (value.get("topic") for _, value in values))
-        yield from chunks
-        return
-
     failure = None
     documents: list[Document] = []
     try:
@@ -86,22 +80,6 @@ def convert_documents(
     yield from to_chunks(by_partition, append_time_partitions)
     if failure is not None:
         raise CommandError(f"{name}, {failure}")
-
-
-def convert_export(values: Sequence[NumberedValue], options: ImportOptions) -> list[RecordChunk] | None:
-    """Convert a batch that is exactly as `pykbroker export` writes it, or return None. This saves a tenth of an import."""
-    if options.encodings:
-        return None
-    by_partition: dict[int | None, list[Record]] = defaultdict(list)
-    for _, value in values:
-        try:
-            partition, record, _ = record_from_json(value, options.now_ms)
-        except ValueError:
-            return None
-        if value.get("timestamp_type") != CREATE_TIME:
-            return None
-        by_partition[partition].append(record)
-    return list(to_chunks(by_partition, set()))
 
 
 def normalized(line: int, value: dict[str, Any], origin: Origin) -> list[Document]:

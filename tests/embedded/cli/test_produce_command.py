@@ -54,6 +54,14 @@ def test_producer_waits_for_an_unreachable_broker(broker: Broker, capsys: pytest
     assert [record.value for record in broker.records("orders")] == [b"1", b"2", b"3"]
 
 
+def test_lines_wait_for_a_full_buffer_and_keep_their_order(run, broker, tmp_path):
+    (tmp_path / "small").write_text("queue.buffering.max.messages=2")
+    lines = [b"%d" % number for number in range(9)]
+    done = run("produce", "orders", "--command-config", str(tmp_path / "small"), stdin=b"\r\n".join(lines))
+    assert done.err.endswith("9 records written to orders\n")
+    assert [record.value for record in broker.records("orders")] == lines
+
+
 @pytest.mark.parametrize("command", BOTH)
 def test_producer_stops_on_an_authorization_error(command: list[str], run: Run, broker: Broker) -> None:
     broker.create_topic("orders")
