@@ -26,6 +26,9 @@ from zk.errors import SessionExpired, StorageError, ZkError
 
 logger = get_logger(__name__)
 
+LAST_FLUSHES_TIMEOUT_S = 5.0
+LAST_FLUSHES_POLL_S = 1 / 128  # This is exact in binary, so it adds no rounding error to a virtual clock.
+
 
 class Broker(BrokerComponents):
     """One run of a broker, from startup to shutdown.
@@ -172,6 +175,23 @@ class Broker(BrokerComponents):
                 logger.warning("Controlled shutdown failed; stopping without moving leaderships: %s", error)
         if self.local_commands.is_loaded:
             await self.metadata_recovery.finish()
+        await self._acknowledge_last_writes()
+
+    async def _acknowledge_last_writes(self) -> None:
+        """Let the writes that wait for a flush get their responses.
+
+        They are in the log already, so a producer without idempotence would duplicate them after the restart.
+        """
+        self.ports.stop_reading()
+        flusher = self.replicas.flusher
+        if flusher.is_idle and self.world.is_temporary:
+            return
+
+        with trio.move_on_after(LAST_FLUSHES_TIMEOUT_S):
+            while not flusher.is_idle:
+                await trio.sleep(LAST_FLUSHES_POLL_S)
+                self.ports.stop_reading()  # The listeners still accept connections.
+            await trio.sleep(LAST_FLUSHES_POLL_S)  # Other tasks send the responses after the last flush.
 
     async def _close(self) -> None:
         self.ports.close()

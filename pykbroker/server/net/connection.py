@@ -11,8 +11,9 @@ completed later by the service.
 processes anything while
 
 - a request is WAITING or PARKED,
-- the kernel has not accepted all responses (`ResponseQueue.size`), or
-- it waits for memory (`MemoryAccount.is_queued`).
+- the kernel has not accepted all responses (`ResponseQueue.size`),
+- it waits for memory (`MemoryAccount.is_queued`), or
+- the broker is about to close it (`stop_reading`).
 
 Invariants:
 
@@ -131,6 +132,7 @@ class Connection:
 
     __slots__ = (
         "_close_callbacks",
+        "_is_stopping",
         "_kept_bytes",
         "_limit_name",
         "_now_ms",
@@ -218,6 +220,7 @@ class Connection:
         self._responses = ResponseQueue(transport, self.memory)
         self._pipelined: PipelinedRequests | None = None  # None while there are none
         self._state = IDLE
+        self._is_stopping = False
         self._kept_bytes: int | None = None  # set by `release_buffer` for the waiting request
         self._on_end: Callable[[], None] | None = None
 
@@ -382,6 +385,10 @@ class Connection:
         if not self.closed:
             self.poller.set_urgent(self.transport.fileno(), byte_count > SEND_ABOVE)
 
+    def stop_reading(self) -> None:
+        """Start no further request. Those in progress still get their responses."""
+        self._is_stopping = True
+
     def close(self, reason: str | None = None) -> None:
         """Close the connection, and pass `reason` to `Service.closed`.
 
@@ -480,7 +487,7 @@ class Connection:
                     continue
 
             # Stop if there is no input, if the connection is muted, or if its turn is over.
-            if not (receiver.is_readable or receiver.unprocessed):
+            if not (receiver.is_readable or receiver.unprocessed) or self._is_stopping:
                 break
             if self._state is WAITING or self._state is PARKED or self.closed or memory.is_queued:
                 break

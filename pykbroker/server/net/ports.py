@@ -98,6 +98,12 @@ class Ports:
         for listener in self.listeners:
             listener.limits = limits_of(config, listener.name)
 
+    def stop_reading(self) -> None:
+        """Start no further request on the open connections."""
+        for listener in self.listeners:
+            for connection in listener.connections:
+                connection.stop_reading()
+
     def close(self) -> None:
         for _, sock in self.sockets:
             sock.close()

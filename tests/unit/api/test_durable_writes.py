@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import errno
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from dataclasses import replace
 from unittest.mock import Mock
 
@@ -295,6 +295,26 @@ def test_connection_closes_only_after_the_pipelined_responses(ending):
         assert [(await stage.receive()).base_offset for _ in range(2)] == [0, 1]
         with pytest.raises(trio.BrokenResourceError):
             await stage.receive()
+
+    run(scenario)
+
+
+@pytest.mark.parametrize("max_pipelined", [0, 3, 256])
+def test_shutdown_acknowledges_every_record_that_it_keeps(monkeypatch, max_pipelined):
+    monkeypatch.setattr(pipelining, "MAX_REQUESTS", max_pipelined)
+
+    async def scenario(stage):
+        partition = stage.partition
+        acknowledged = []
+        for _ in range(50):
+            await stage.send(b"a")
+        await trio.sleep(FLUSH_S / 2)
+        stage.broker.stop()
+        with suppress(trio.BrokenResourceError):
+            while True:
+                acknowledged.append((await stage.receive()).base_offset)
+        assert acknowledged
+        assert acknowledged == [*range(partition.log_end_offset)]
 
     run(scenario)
 
