@@ -7,6 +7,7 @@ and injected request faults do not affect them.
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from itertools import islice
 from typing import TYPE_CHECKING, NamedTuple
 from zlib import crc32
@@ -160,6 +161,13 @@ def led_partition(server: Server, topic: str, index: int) -> Partition:
     return partition
 
 
+async def wait_flushed(partition: Partition) -> None:
+    """Wait for the flush that commits the log's records, because a producer with `acks=1` has its response before that."""
+    if not partition.flush_messages:  # With that setting, the producer has waited itself.
+        with suppress(OSError):  # A disk fault is active, so the records are not committed.
+            await partition.wait_flushed(partition.log_end_offset)
+
+
 async def check_leader(server: Server, topic: str, index: int) -> None:
     server.replicas.partition(topic, index).check_leader()
 
@@ -258,6 +266,7 @@ async def records(
     isolation = READ_UNCOMMITTED if uncommitted else READ_COMMITTED
     found = []
     for index in indexes:
+        await wait_flushed(server.replicas.partition(topic, index))
         partition = led_partition(server, topic, index)
         for offset, timestamp_ms, key, value, headers in read_all(partition, isolation):
             found.append(StoredRecord(topic, index, offset, timestamp_ms, key, value, tuple(headers)))

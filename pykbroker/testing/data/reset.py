@@ -129,7 +129,7 @@ async def _restore_topics(server: Server, setup: Setup, kept: Collection[str]) -
         if name != OFFSETS_TOPIC:
             original = wanted.pop(name, NewTopic(name))
             await set_topic_config(server, name, original.config)
-            delete_all_records(server, name)
+            await delete_all_records(server, name)
     if wanted:
         created = await server.controller.topic_auto_creation.create_via_controller([*wanted.values()])
         for name, result in zip(wanted, created, strict=True):
@@ -143,10 +143,11 @@ async def delete_topics(server: Server, names: list[str]) -> None:
             raise error
 
 
-def delete_all_records(server: Server, topic: str) -> None:
+async def delete_all_records(server: Server, topic: str) -> None:
     """Move each log start offset to the end. Unlike DeleteRecords, this also applies to a compacted topic."""
     for image in server.metadata.image.topics[topic].partitions:
         partition = server.replicas.partition(topic, image.index)
+        await contents.wait_flushed(partition)
         if partition.high_watermark > partition.log_start_offset:
             # The old segment's timestamps may be from an advanced clock, and would delay the retention of new records.
             partition.log.roll_segment(partition.log.log_end_offset, server.clock.now_ms())

@@ -225,6 +225,26 @@ def test_data_dir_is_reopened(tmp_path: Path) -> None:
             assert len(broker.records("t")) == number + 1
 
 
+def test_data_api_includes_acknowledged_records_that_wait_for_their_flush(tmp_path: Path) -> None:
+    with Broker(data_dir=str(tmp_path)) as broker:
+        broker.create_topic("t")
+        broker.share(topics=["t"])
+        producer = Producer({"bootstrap.servers": broker.bootstrap_servers, "acks": 1})
+
+        def write(value: bytes) -> None:
+            broker.faults.disk_slow(0.2)
+            producer.produce("t", value)
+            assert producer.flush(DEADLINE_S) == 0
+
+        write(b"x")
+        assert values(broker) == [b"x"]
+
+        write(b"y")
+        broker.clear()
+        broker.produce("t", b"z")
+        assert values(broker) == [b"z"]
+
+
 def test_failed_start_reports_the_cause(broker: Broker) -> None:
     port = int(broker.bootstrap_servers.rpartition(":")[2])
     with pytest.raises(StartError, match="in use"):
