@@ -18,7 +18,11 @@ from pykbroker.config.kraft_quorum import (
     plan_quorum_role,
 )
 from pykbroker.config.loading import MOUNTED_FILES, LoadedSettings
-from pykbroker.config.metadata_exposure import exposure_warnings, reject_authorizer_bypass
+from pykbroker.config.metadata_exposure import (
+    exposure_warnings,
+    reject_authorizer_bypass,
+    remote_bypass_warning,
+)
 from pykbroker.machine.network import reaches_listener
 from pykbroker.program_log import get_logger
 from pykbroker.text.addresses import bracket_host
@@ -52,6 +56,8 @@ def plan_metadata_ports(
     reject_authorizer_bypass(config, listeners, zookeeper_listen)
     for warning in exposure_warnings(config, listeners, zookeeper_listen):
         logger.warning("%s", warning)
+    if plan is not None and not listeners and (bypass := remote_bypass_warning(config, *plan.outgoing)):
+        logger.warning("%s", bypass)
     return plan, zookeeper_listen
 
 

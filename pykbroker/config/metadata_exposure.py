@@ -66,6 +66,19 @@ def exposure_warnings(
         )
 
 
+def remote_bypass_warning(config: BrokerConfig, listener: str, protocol: str) -> str | None:
+    """Return a warning if the listener through which this broker reaches the controllers bypasses its authorizer.
+
+    That is no error, because Kafka runs if only the controllers' settings allow User:ANONYMOUS.
+    """
+    if protocol != "PLAINTEXT" or authorizer_settings(config) is None:
+        return None
+    return (
+        f"The controllers' listener {listener} is PLAINTEXT, so it bypasses this broker's authorizer: any client that"
+        f" reaches it {EXPOSED}; map {listener} to SSL or SASL_SSL in listener.security.protocol.map on all nodes"
+    )
+
+
 def is_security_configured(
     config: BrokerConfig, controller_listeners: Sequence[ListenerAddress] = ()
 ) -> bool:

@@ -286,6 +286,15 @@ def test_node_with_an_authorizer_and_no_open_metadata_port_starts(node, more) ->
     assert found is not None
 
 
+@pytest.mark.parametrize(
+    ("more", "warns"), [(AUTHORIZER, True), (AUTHORIZER | SSL_CONTROLLER, False), ({}, False)]
+)
+def test_broker_warns_if_the_listener_of_its_controllers_bypasses_its_authorizer(more, warns, caplog) -> None:
+    loaded = settings(7, roles="broker", **more)
+    plan_metadata_ports(loaded.config, loaded.paths, None)
+    assert ("bypasses this broker's authorizer" in caplog.text) == warns
+
+
 def test_ssl_client_auth_for_the_controller_listener_is_not_reported_as_unused() -> None:
     assert not settings(0, **SSL_CONTROLLER, **{"ssl.client.auth": "required"}).notes.warnings
 
