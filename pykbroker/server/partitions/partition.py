@@ -658,7 +658,7 @@ class Partition:
         except OSError as error:
             self.faults.record_write_failure(error)
             raise
-        if self.faults.write_failed:
+        if self.faults.write_failed and not appended.duplicate:  # A duplicate writes nothing.
             self.faults.record_write_success()
 
         last_offset = appended.last_offset

@@ -367,6 +367,18 @@ def test_failed_fsync_fails_all_writes_that_shared_it_and_is_not_repeated(monkey
     run(scenario)
 
 
+def test_retry_of_a_stored_batch_does_not_clear_a_failed_flush(monkeypatch, caplog):
+    async def scenario(stage):
+        monkeypatch.setattr(MemoryFile, "fsync", Mock(side_effect=failure(errno.EIO)))
+        batch = build_batch([Record(0, 0, None, b"a", ())], producer_id=7, producer_epoch=0, base_sequence=0)
+        for _ in range(3):
+            assert (await send_batch(stage.client, "t", batch)).error_code == ErrorCode.KAFKA_STORAGE_ERROR
+            assert stage.partition.faults.write_failed
+        assert "succeed again" not in caplog.text
+
+    run(scenario)
+
+
 def test_records_are_committed_although_a_full_disk_rejects_the_other_files():
     async def scenario(stage):
         await send_batch(stage.client, "t", batch_of(b"a"))
