@@ -237,3 +237,12 @@ def test_partition_without_a_leader_is_not_left_out_silently(run, broker, monkey
     monkeypatch.setattr(Cluster, "metadata", without_a_leader)
     done = run(*words.split())
     assert (done.code, "there is no leader of orders-1" in done.err) == (1, True)
+
+
+def test_import_assumes_the_default_retention_if_it_may_not_read_the_setting(run, broker):
+    broker.create_topic("orders", config={"retention.ms": -1})
+    broker.faults.on("DescribeConfigs").fail("TOPIC_AUTHORIZATION_FAILED")
+    assert run("import", "-", "--topic", "orders", stdin=b'{"value": "new"}').code == 0
+    old = json.dumps({"value": "old", "timestamp": OLD_MS}).encode()
+    done = run("import", "-", "--topic", "orders", "--append", stdin=old)
+    assert (done.code, "needs the DESCRIBE_CONFIGS permission" in done.err) == (1, True)
