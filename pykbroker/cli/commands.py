@@ -9,8 +9,8 @@ import click
 from pykbroker.cli.command_tree import command_group
 
 COMMANDS = """
-    acl compile config conformance console consume copy-metadata dev export fault group lag manual produce reassign record
-    recover registry replay run serve settings tap tls topic transactions user verify-logs version zookeeper
+    acl backup compile config conformance console consume copy-metadata dev export fault group lag manual produce reassign
+    record recover registry replay restore run serve settings tap tls topic transactions user verify-logs version zookeeper
 """
 KAFKA_SCRIPTS = [
     file.removesuffix(".py").replace("_", "-")

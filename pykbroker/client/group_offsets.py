@@ -89,7 +89,9 @@ def fetch_offsets(
         require_success(row, f"cannot fetch the offsets of group {name}")
         commits[name] = {
             (topic.name, each.partition_index): CommittedOffset(
-                each.committed_offset, epoch if (epoch := each.committed_leader_epoch) >= 0 else None
+                offset=each.committed_offset,
+                leader_epoch=each.committed_leader_epoch if each.committed_leader_epoch >= 0 else None,
+                metadata=each.metadata or "",
             )
             for topic in row.topics
             for each in topic.partitions
@@ -205,21 +207,27 @@ def existing_topics(cluster: Cluster, names: Iterable[str]) -> dict[str, Metadat
 
 
 def commit(
-    cluster: Cluster, name: str, offsets: Mapping[TopicPartition, int], generation: int = -1, member: str = ""
+    cluster: Cluster,
+    name: str,
+    offsets: Mapping[TopicPartition, int],
+    generation: int = -1,
+    member: str = "",
+    metadata: Mapping[TopicPartition, str] | None = None,
 ) -> None:
     """Commit offsets as the given member, or without a member if the group is empty."""
-    node = cluster.coordinator(name)
     remaining = iter(offsets.items())
     while chunk := [*islice(remaining, MAX_OFFSETS_PER_COMMIT)]:
         by_topic = defaultdict(list)
         for (topic, number), offset in chunk:
             row = OffsetCommitRequestPartition(partition_index=number, committed_offset=offset)
+            if metadata is not None:
+                row.committed_metadata = metadata[topic, number]
             by_topic[topic].append(row)
         rows = [OffsetCommitRequestTopic(name=topic, partitions=each) for topic, each in by_topic.items()]
         request = OffsetCommitRequest(
             group_id=name, generation_id_or_member_epoch=generation, member_id=member, topics=rows
         )
-        for topic_row in cluster.send(request, node).topics:
+        for topic_row in send_to_coordinator(cluster, name, request).topics:
             for each in topic_row.partitions:
                 require_success(each, f"{topic_row.name}-{each.partition_index}", "READ")
 

@@ -47,6 +47,7 @@ class CommittedOffset(NamedTuple):
     offset: int
     leader_epoch: int | None = None
     lag: int | None = None
+    metadata: str = ""
 
 
 class GroupMember(NamedTuple):

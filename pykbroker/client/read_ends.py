@@ -60,14 +60,20 @@ class ReadableEnds(NamedTuple):
 
 
 def readable_ends(
-    cluster: Cluster, topics: Sequence[MetadataResponseTopic], committed_only: bool = False
+    cluster: Cluster,
+    topics: Sequence[MetadataResponseTopic],
+    committed_only: bool = False,
+    skip_errors: bool = False,
 ) -> ReadableEnds:
-    """Return the high watermarks, or the last stable offsets with `committed_only`."""
+    """Return the high watermarks, or the last stable offsets with `committed_only`.
+
+    With `skip_errors`, omit the partitions for which the leader returns an error.
+    """
     ends = ReadableEnds({}, [])
     for tp, row in sorted(settled_offset_entries(cluster, topics, LATEST, committed_only).items()):
         if row.error_code == ErrorCode.OFFSET_NOT_AVAILABLE:
             ends.uncertain.append(tp)
-        else:
+        elif not (skip_errors and row.error_code):
             require_success(row, f"{tp[0]}-{tp[1]}")
             ends.offsets[tp] = row.offset
     if ends.uncertain:

@@ -153,6 +153,21 @@ def start_dedicated_controllers(machines: Machines, settings: str) -> None:
     produce(machines, "first", "--bootstrap-server d:9092")
 
 
+def test_nightly_backup_restores_a_deleted_topic_and_a_lost_machine(machines: Machines) -> None:
+    start_cluster(machines, single_broker_settings(), "a")
+    machines.follow("backup.md", "Back up every night")
+    machines.run("a", f"pykbroker topic delete orders --yes {BOOTSTRAP}")
+    machines.follow("backup.md", "Restore a deleted topic")
+    assert consumed_values(machines) == ["first"]
+
+    machines.stop("a")
+    shutil.rmtree(machines.home("a") / "lib")
+    machines.start("a")
+    machines.run("a", "curl -s localhost:9308/health", ["the broker is healthy, ..."])
+    machines.follow("backup.md", "Restore after losing the machine")
+    assert consumed_values(machines) == ["first"]
+
+
 @pytest.mark.parametrize("store", ["log/__cluster_metadata-0/zk", "log.zk"])
 def test_one_broker_is_backed_up_and_restored(machines: Machines, store: str) -> None:
     (machines.home("a") / "lib" / store).mkdir(parents=True)

@@ -9,6 +9,7 @@ from wire.records.batch import (
     MAGIC_OFFSET,
     MAGIC_V2,
     TIMESTAMP_TYPE_BIT,
+    BatchHeader,
     Codec,
     peek_size,
     read_header,
@@ -44,13 +45,27 @@ def visible_batches(
         aborted: The producer ID and first offset of each aborted transaction, from the Fetch response.
         limit: The maximum decompressed size of each batch, in bytes.
     """
+    for position, size, header, is_visible in stored_batches_in(data, aborted):
+        if header is None:
+            yield from legacy_batches(data[position : position + size], limit)
+        elif is_visible:
+            yield VisibleBatch(header.is_log_append_time, read_records(data, header, position, limit))
+
+
+def stored_batches_in(
+    data: bytes, aborted: Iterable[tuple[int, int]]
+) -> Iterator[tuple[int, int, BatchHeader | None, bool]]:
+    """Yield the position, the size and the header of each complete batch, and whether a consumer sees its records.
+
+    A legacy message has no header. `aborted` is as for `visible_batches`.
+    """
     upcoming = sorted((first_offset, producer_id) for producer_id, first_offset in aborted)
     aborting: set[int] = set()  # producers whose records are skipped until their abort marker
     position = 0
     end = len(data)
     while (size := peek_size(data, position, end)) is not None and position + size <= end:
         if data[position + MAGIC_OFFSET] < MAGIC_V2:
-            yield from legacy_batches(data[position : position + size], limit)
+            yield position, size, None, True
             position += size
             continue
         require_v2(data, position, size)
@@ -58,12 +73,12 @@ def visible_batches(
         while upcoming and upcoming[0] < (header.next_offset,):
             _, producer_id = upcoming.pop(0)
             aborting.add(producer_id)
-        if header.is_control:
+        if header.is_control and header.count:  # Compaction can leave an empty batch of a marker.
             marker = read_marker(read_records(data, header, position)[0])
             if marker is not None and not marker.committed:
                 aborting.discard(header.producer_id)
-        elif not (header.is_transactional and header.producer_id in aborting):
-            yield VisibleBatch(header.is_log_append_time, read_records(data, header, position, limit))
+        is_aborted = header.is_transactional and header.producer_id in aborting
+        yield position, size, header, not (header.is_control or is_aborted)
         position += size
 
 

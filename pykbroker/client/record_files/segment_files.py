@@ -177,13 +177,13 @@ def read_segments(path: str, topic: str) -> Iterator[RecordChunk]:
                     raise CommandError(f"{segment}: the batch at offset {offset}: {error}") from error
 
 
-def stored_batches(path: str) -> Iterator[bytes]:
-    """Yield the batches of a segment."""
+def stored_batches(path: str, length: int | None = None) -> Iterator[bytes]:
+    """Yield the batches of a segment, or those in its first `length` bytes."""
     with open(path, "rb") as file:
-        remaining = os.fstat(file.fileno()).st_size
+        remaining = os.fstat(file.fileno()).st_size if length is None else length
         position = 0
         # A preallocated segment ends with zeros.
-        while (head := file.read(MAGIC_OFFSET + 1)).strip(b"\0"):
+        while remaining and (head := file.read(MAGIC_OFFSET + 1)).strip(b"\0"):
             try:
                 size = peek_size(head, 0, len(head))
             except CorruptBatch as error:

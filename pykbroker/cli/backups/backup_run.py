@@ -1,0 +1,342 @@
+"""One run of `pykbroker backup`.
+
+The run reads the cluster in this order:
+
+1. The topics and their IDs.
+2. The groups' offsets. They come before the end offsets, so that no saved offset is ahead of the saved records.
+3. The end offsets, which are lowered to the last stable offsets after a bounded wait.
+4. The records up to those ends.
+5. The topics again. The results for a topic that was deleted or recreated meanwhile are discarded, because its offsets or
+   records may belong to another topic of that name.
+
+Whatever cannot be saved keeps its state of the previous run, and becomes one of the run's *problems*. The run commits
+everything else, and the command then exits with 1.
+
+A copy of a compacted topic is correct only if it has every tombstone. So a topic whose tombstones may have expired since its
+last run is copied afresh, into a new directory of the same generation.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Mapping
+from copy import deepcopy
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, TypeVar
+
+from pykbroker.cli.backups.folder import BackupFolder
+from pykbroker.cli.backups.manifest import Generation, Manifest, SavedOffset
+from pykbroker.cli.backups.source import (
+    ACLS,
+    EFFECTIVE_SETTINGS,
+    GROUPS,
+    QUOTAS,
+    TopicConfig,
+    is_excluded,
+    read_acls,
+    read_configs,
+    read_offsets,
+    read_topics,
+    unreachable_leaders,
+)
+from pykbroker.cli.backups.topic_copy import HistoryBroken, TopicCopy, check_continuity
+from pykbroker.cli.progress import Progress
+from pykbroker.client import TopicPartition
+from pykbroker.client.cluster import Cluster
+from pykbroker.client.errors import CommandError
+from pykbroker.client.quota_requests import describe_client_quotas
+from pykbroker.client.read_ends import ReadableEnds, readable_ends, require_reached, stable_ends
+from pykbroker.client.topic_lookup import EARLIEST, format_topic_id, list_offsets
+from pykbroker.machine.clock import SystemClock
+from wire.messages.metadata import MetadataRequest
+
+if TYPE_CHECKING:
+    from wire.messages.metadata import MetadataResponseTopic
+
+T = TypeVar("T")
+
+DELETED = "the topic was deleted"
+RECREATED = "the topic was deleted and created again"
+DEFAULT_DELETE_RETENTION_MS = 86_400_000
+
+
+@dataclass(frozen=True)
+class BackupOptions:
+    """The options of the command. `keep_since_ms` is the time that --keep means, or None."""
+
+    excluded_topics: Collection[str]
+    without: Collection[str]
+    transaction_wait_ms: int
+    keep_since_ms: int | None
+
+
+@dataclass
+class Bounds:
+    """The offsets of all partitions that have a leader. `stable` has the ends up to which a run can copy."""
+
+    starts: dict[TopicPartition, int]
+    ends: ReadableEnds
+    stable: dict[TopicPartition, int]
+
+
+@dataclass
+class CopiedTopic:
+    """A topic's generation after its copy. `ends_previous` is why it is a new one, unless it is the topic's first."""
+
+    generation: Generation
+    record_count: int
+    ends_previous: str | None = None
+
+
+class BackupRun:
+    """Updates a manifest from the cluster.
+
+    Attributes:
+        problems: What the backup lacks, or has only in an earlier generation.
+        notices: What else the user should know.
+        topic_count, record_count: The topics that were saved, and their new records.
+    """
+
+    def __init__(
+        self, cluster: Cluster, folder: BackupFolder, manifest: Manifest, options: BackupOptions
+    ) -> None:
+        self.problems: list[str] = []
+        self.notices: list[str] = []
+        self.topic_count = 0
+        self.record_count = 0
+        self._cluster = cluster
+        self._folder = folder
+        self._manifest = manifest
+        self._options = options
+        self._current = manifest.current_generations()
+        self._now_ms = SystemClock().now_ms()
+
+    def run(self, progress: Progress) -> None:
+        cluster = self._cluster
+        self._check_cluster_id()
+        topics = {
+            name: topic
+            for name, topic in read_topics(cluster).items()
+            if not is_excluded(name, self._options.excluded_topics)
+        }
+        offsets = self._read_part(GROUPS, lambda: read_offsets(cluster))
+        topics = self._with_reachable_leaders(topics)
+        configs = read_configs(cluster, topics)
+        bounds = self._read_bounds(list(topics.values()))
+
+        copies = {}
+        for name, topic in topics.items():
+            try:
+                copies[name] = self._copy_topic(topic, configs[name], bounds, progress)
+            except CommandError as error:
+                fix = "; or leave it out with --exclude-topic" if error.is_unauthorized else ""
+                self.problems.append(f"Topic {name} was not saved: {error}{fix}")
+
+        self._adopt(copies, offsets)
+        self._save_acls_and_quotas()
+        self._prune()
+        self._manifest.saved_ms = self._now_ms
+        self._folder.commit(self._manifest)
+
+    def _check_cluster_id(self) -> None:
+        """Refuse another cluster. The empty replacement of a lost machine would end all generations and erase the ACLs."""
+        saved_id = self._manifest.cluster_id
+        cluster_id = self._cluster.metadata(MetadataRequest(topics=[])).cluster_id
+        if saved_id not in (None, cluster_id):
+            raise CommandError(
+                f"{self._folder.path} has a backup of the cluster {saved_id}, but this is {cluster_id};"
+                " give another directory"
+            )
+        self._manifest.cluster_id = cluster_id
+
+    def _read_part(self, part: str, read: Callable[[], T]) -> T | None:
+        """Return the result of `read`, or None if it fails or --without names the part."""
+        if part in self._options.without:
+            return None
+        try:
+            return read()
+        except CommandError as error:
+            self.problems.append(
+                f"The {part} were not saved: {error}; or leave them out with --without {part}"
+            )
+            return None
+
+    def _with_reachable_leaders(
+        self, topics: Mapping[str, MetadataResponseTopic]
+    ) -> dict[str, MetadataResponseTopic]:
+        errors = unreachable_leaders(self._cluster, topics.values())
+        reachable = {}
+        for name, topic in topics.items():
+            if failed := [each.leader_id for each in topic.partitions if each.leader_id in errors]:
+                self.problems.append(f"Topic {name} was not saved: {errors[failed[0]]}")
+            else:
+                reachable[name] = topic
+        return reachable
+
+    def _read_bounds(self, topics: list[MetadataResponseTopic]) -> Bounds:
+        ends = readable_ends(self._cluster, topics, skip_errors=True)
+        stable = stable_ends(self._cluster, ends.offsets, self._options.transaction_wait_ms)
+        starts = list_offsets(self._cluster, topics, EARLIEST, skip_errors=True)
+        return Bounds(starts, ends, stable)
+
+    # Topics
+
+    def _copy_topic(
+        self,
+        topic: MetadataResponseTopic,
+        config: TopicConfig | CommandError,
+        bounds: Bounds,
+        progress: Progress,
+    ) -> CopiedTopic:
+        """Copy a topic's new records. This changes no generation of the manifest."""
+        name = topic.name or ""
+        if isinstance(config, CommandError):
+            raise config
+        keys = [(name, number) for number in range(len(topic.partitions))]
+        for key in keys:
+            if key not in bounds.starts or key not in bounds.stable:
+                raise CommandError(f"partition {key[1]} has no leader that can be read")
+        starts = {key[1]: bounds.starts[key] for key in keys}
+        ends = {key[1]: bounds.stable[key] for key in keys}
+        certain_ends = {key[1]: bounds.ends.offsets[key] for key in keys if key not in bounds.ends.uncertain}
+
+        def copy_into(generation: Generation, ends_previous: str | None = None) -> CopiedTopic:
+            self._describe(generation, topic, config)
+            copy = TopicCopy(self._cluster, self._folder, generation)
+            copy.run(starts, ends, lambda count: progress.update(f"{name}: {count:,} records"))
+            self._report_hidden_records(keys, bounds)
+            return CopiedTopic(generation, copy.record_count, ends_previous)
+
+        current = self._current.get(name)
+        if current is None:
+            return copy_into(self._new_generation(topic))
+        try:
+            if current.topic_id != format_topic_id(topic) or len(current.partitions) > len(keys):
+                raise HistoryBroken(RECREATED)
+            check_continuity(current, starts, certain_ends)
+            return copy_into(self._continue(current, config))
+        except HistoryBroken as reason:
+            return copy_into(self._new_generation(topic), str(reason))
+
+    def _describe(self, generation: Generation, topic: MetadataResponseTopic, config: TopicConfig) -> None:
+        generation.saved_ms = self._now_ms
+        # A partition has additional replicas during a reassignment.
+        generation.replicas = min(len(each.replica_nodes) for each in topic.partitions)
+        generation.overrides = config.overrides
+        generation.effective = {
+            name: config.values[name] for name in EFFECTIVE_SETTINGS if name in config.values
+        }
+
+    def _new_generation(self, topic: MetadataResponseTopic) -> Generation:
+        name = topic.name or ""
+        number = 1 + max((each.number for each in self._manifest.generations_of(name)), default=0)
+        return Generation(name, number, format_topic_id(topic), self._new_directory(), self._now_ms)
+
+    def _new_directory(self) -> int:
+        self._manifest.next_directory += 1
+        return self._manifest.next_directory - 1
+
+    def _continue(self, current: Generation, config: TopicConfig) -> Generation:
+        """Return a copy of the generation to append to. It is empty if a compacted topic must be copied afresh."""
+        self._check_files(current)
+        generation = deepcopy(current)
+        if self._needs_fresh_copy(current, config):
+            generation.directory = self._new_directory()
+            generation.copied_ms = self._now_ms
+            generation.partitions = []
+        return generation
+
+    def _check_files(self, generation: Generation) -> None:
+        for number, partition in enumerate(generation.partitions):
+            for segment in partition.segments:
+                path = self._folder.segment_path(generation, number, segment)
+                if not self._folder.has_segment(path, segment):
+                    raise HistoryBroken(f"{path} is missing or incomplete")
+
+    def _needs_fresh_copy(self, current: Generation, config: TopicConfig) -> bool:
+        # The settings may have changed at any time since the last run.
+        settings = (current.effective, config.values)
+        if not any("compact" in each.get("cleanup.policy", "") for each in settings):
+            return False
+        tombstone_ms = min(
+            int(each.get("delete.retention.ms", DEFAULT_DELETE_RETENTION_MS)) for each in settings
+        )
+        keep_since_ms = self._options.keep_since_ms
+        is_too_old = keep_since_ms is not None and current.copied_ms < keep_since_ms
+        return is_too_old or SystemClock().now_ms() - current.saved_ms >= tombstone_ms
+
+    def _report_hidden_records(self, keys: list[TopicPartition], bounds: Bounds) -> None:
+        ends = {key: bounds.ends.offsets[key] for key in keys}
+        try:
+            require_reached(self._cluster, bounds.stable, ends)
+            ReadableEnds(ends, [key for key in keys if key in bounds.ends.uncertain]).require_certain(
+                "records may be missing"
+            )
+        except CommandError as error:
+            self.problems.append(f"Topic {keys[0][0]} was saved in part: {error}")
+
+    def _adopt(
+        self, copies: Mapping[str, CopiedTopic], offsets: Mapping[str, list[SavedOffset]] | None
+    ) -> None:
+        """Put the copies into the manifest, and end the generations of deleted topics."""
+        topic_ids = {name: format_topic_id(topic) for name, topic in read_topics(self._cluster).items()}
+        generations = self._manifest.generations
+
+        for name, copied in copies.items():
+            generation = copied.generation
+            if name not in topic_ids or topic_ids[name] != generation.topic_id:
+                self.problems.append(f"Topic {name} was not saved: it was deleted during the backup")
+                continue
+            if offsets is not None:
+                count = len(generation.partitions)
+                generation.offsets = [each for each in offsets.get(name, ()) if each.partition < count]
+            previous = self._current.get(name)
+            if previous is not None and copied.ends_previous is None:
+                generations.remove(previous)
+            elif previous is not None and copied.ends_previous is not None:
+                previous.end(copied.ends_previous, self._now_ms)
+                self.problems.append(
+                    f"Topic {name} begins generation {generation.number}, because {copied.ends_previous};"
+                    f" `pykbroker restore --topic {name} --generation {previous.number}` restores the earlier records"
+                )
+            generations.append(generation)
+            self.topic_count += 1
+            self.record_count += copied.record_count
+
+        for name, previous in self._current.items():
+            if name not in topic_ids:
+                previous.end(DELETED, self._now_ms)
+                self.notices.append(
+                    f"Topic {name} was deleted. The backup keeps it as generation {previous.number}."
+                )
+        generations.sort(key=lambda each: (each.topic, each.number))
+
+    def _save_acls_and_quotas(self) -> None:
+        acls = self._read_part(ACLS, lambda: read_acls(self._cluster))
+        if acls is not None:
+            self._manifest.acls = acls
+        quotas = self._read_part(QUOTAS, lambda: describe_client_quotas(self._cluster, {}, strict=False))
+        if quotas is not None:
+            self._manifest.quotas = quotas
+
+    def _prune(self) -> None:
+        """Note which segments the source has deleted, and forget what it deleted before the time of --keep."""
+        keep_since_ms = self._options.keep_since_ms
+
+        def has_expired(deleted_ms: int | None) -> bool:
+            return keep_since_ms is not None and deleted_ms is not None and deleted_ms < keep_since_ms
+
+        kept = []
+        for generation in self._manifest.generations:
+            # The oldest record of a compacted topic may be the current value of its key.
+            if generation.retention.is_compacted:
+                kept.append(generation)
+                continue
+            if has_expired(generation.ended_ms):
+                continue
+            kept.append(generation)
+            for partition in generation.partitions:
+                for segment in partition.segments:
+                    if segment.deleted_ms is None and segment.end_offset <= partition.log_start_offset:
+                        segment.deleted_ms = self._now_ms
+                partition.segments = [each for each in partition.segments if not has_expired(each.deleted_ms)]
+        self._manifest.generations = kept

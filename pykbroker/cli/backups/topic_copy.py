@@ -1,0 +1,217 @@
+"""Append the new committed records of a topic to one of its generations.
+
+A copy ends at or before the last stable offset, so every transaction in it is decided. It leaves out aborted batches and
+markers, and stores the others as non-transactional. A transaction that spans two runs therefore needs no state between them.
+
+Offsets alone cannot show that a log was truncated and has grown again. So each copy first reads the last batch of the
+previous one again, and compares it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+
+from pykbroker.cli.backups.folder import BackupFolder
+from pykbroker.cli.backups.manifest import Generation, LastBatch, SavedPartition, Segment
+from pykbroker.client.cluster import Cluster
+from pykbroker.client.errors import CommandError
+from pykbroker.client.record_files.segment_files import without_records_before
+from pykbroker.client.record_reader import FetchedBatches, RecordReader, RecordsDeleted
+from pykbroker.machine.clock import SystemClock
+from wire.errors import WireError
+from wire.records.batch import (
+    CONTROL_BIT,
+    DELETE_HORIZON_BIT,
+    HEADER_SIZE,
+    TRANSACTIONAL_BIT,
+    BatchHeader,
+    pack_header,
+    verify_crc,
+)
+from wire.records.visible import stored_batches_in
+
+SEGMENT_BYTES = 256 * 1024 * 1024
+MIN_SEGMENT_BYTES = 1024 * 1024  # A smaller one is not worth closing so that --keep can delete it sooner.
+STALL_MS = 60_000  # The copy fails if no partition advances for this long.
+
+
+class HistoryBroken(Exception):
+    """The topic's records do not continue the saved ones. The message says why."""
+
+
+def check_continuity(
+    generation: Generation, starts: Mapping[int, int], certain_ends: Mapping[int, int]
+) -> None:
+    """Raise HistoryBroken if the log start offsets show a gap, or the high watermarks a truncation."""
+    for number, start in starts.items():
+        saved_end = generation.partitions[number].end_offset if number < len(generation.partitions) else 0
+        if start > saved_end and can_delete_records(generation):
+            raise HistoryBroken(describe_gap(number, saved_end, start))
+        if certain_ends.get(number, saved_end) < saved_end:
+            raise HistoryBroken(
+                f"partition {number} was truncated from offset {saved_end} to {certain_ends[number]}"
+            )
+
+
+def can_delete_records(generation: Generation) -> bool:
+    """Return whether anything but compaction can advance the log start offset."""
+    return "delete" in generation.effective.get("cleanup.policy", "delete")
+
+
+def describe_gap(partition: int, begin: int, end: int) -> str:
+    return f"the offsets {begin} to {end - 1} of partition {partition} were deleted before they were saved"
+
+
+class TopicCopy:
+    """One run's copy of a topic. After an error, `generation` is inconsistent and must be discarded.
+
+    Attributes:
+        record_count: The records that were appended so far.
+    """
+
+    def __init__(self, cluster: Cluster, folder: BackupFolder, generation: Generation) -> None:
+        self.record_count = 0
+        self._cluster = cluster
+        self._folder = folder
+        self._generation = generation
+        self._is_new = not generation.partitions
+        self._clock = SystemClock()
+
+    def run(self, starts: Mapping[int, int], ends: Mapping[int, int], report: Callable[[int], None]) -> None:
+        """Copy each partition up to its end, and call `report` with `record_count` meanwhile.
+
+        Raises:
+            HistoryBroken: Only for a generation that already has partitions.
+        """
+        partitions = self._generation.partitions
+        partitions += [SavedPartition(0, 0) for _ in range(len(partitions), len(starts))]
+        for number, partition in enumerate(partitions):
+            partition.log_start_offset = starts[number]
+            partition.end_offset = max(partition.end_offset, starts[number])
+
+        while remaining := {
+            number: end for number, end in ends.items() if partitions[number].end_offset < end
+        }:
+            try:
+                self._copy(remaining, report)
+            except RecordsDeleted as deleted:
+                self._skip_deleted(deleted)
+
+    def _skip_deleted(self, deleted: RecordsDeleted) -> None:
+        """Continue after records that the source has deleted during the copy, unless that leaves a gap in its history."""
+        partition = self._generation.partitions[deleted.partition]
+        if deleted.end > partition.end_offset:
+            if not self._is_new and can_delete_records(self._generation):
+                raise HistoryBroken(describe_gap(deleted.partition, partition.end_offset, deleted.end))
+            if self._is_new:
+                partition.segments = []
+            partition.end_offset = deleted.end
+        partition.log_start_offset = deleted.end
+
+    def _copy(self, ends: Mapping[int, int], report: Callable[[int], None]) -> None:
+        partitions = self._generation.partitions
+        positions = {number: first_offset_to_read(partitions[number]) for number in ends}
+        reader = RecordReader(self._cluster, self._generation.topic, positions, ends, committed_only=True)
+        stalls_at_ms = self._clock.monotonic_ms() + STALL_MS
+
+        while unfinished := reader.unfinished_partitions():
+            if self._clock.monotonic_ms() > stalls_at_ms:
+                raise CommandError(
+                    f"partition {unfinished[0]} has returned no records for {STALL_MS // 1000} s"
+                )
+            for fetched in reader.fetch():
+                number = fetched.partition
+                if reader.positions[number] > fetched.fetch_offset:
+                    self._append(fetched, min(reader.positions[number], ends[number]))
+                    stalls_at_ms = self._clock.monotonic_ms() + STALL_MS
+            report(self.record_count)
+
+    def _append(self, fetched: FetchedBatches, end_offset: int) -> None:
+        """Save the committed batches of one fetch that begin before `end_offset`."""
+        number = fetched.partition
+        partition = self._generation.partitions[number]
+        saved_end = partition.end_offset
+        unconfirmed = partition.last_batch if fetched.fetch_offset < saved_end else None
+        batches = []
+
+        try:
+            for position, size, header, is_visible in stored_batches_in(fetched.data, fetched.aborted):
+                batch = fetched.data[position : position + size]
+                if header is None:  # A message of an old format has the offset of its last record.
+                    if saved_end <= int.from_bytes(batch[:8]) < end_offset:
+                        batches.append(batch)
+                        self.record_count += 1
+                        partition.last_batch = None
+                    continue
+
+                if unconfirmed is not None:
+                    self._confirm(number, unconfirmed, header)
+                    unconfirmed = None
+                if header.last_offset < saved_end or header.base_offset >= end_offset:
+                    continue
+                partition.last_batch = LastBatch(
+                    header.base_offset, header.last_offset, header.count, header.crc
+                )
+                end_offset = max(end_offset, header.next_offset)
+                if is_visible and header.count:
+                    verify_crc(batch, header)
+                    batches.append(as_plain_batch(batch, header, saved_end))
+                    self.record_count += min(header.count, header.next_offset - saved_end)
+        except WireError as error:
+            raise CommandError(f"partition {number}: cannot decode the records: {error}") from error
+
+        if batches:
+            segment = segment_for_append(partition)
+            self._folder.append(
+                self._folder.segment_path(self._generation, number, segment), segment, batches
+            )
+            segment.end_offset = end_offset
+        partition.end_offset = max(saved_end, end_offset)
+
+    def _confirm(self, number: int, saved: LastBatch, header: BatchHeader) -> None:
+        """Raise HistoryBroken unless the log has the saved batch where `header` is, or what compaction left of it."""
+        has_same_offsets = (header.base_offset, header.last_offset) == (saved.base_offset, saved.last_offset)
+        if has_same_offsets and header.crc == saved.crc:
+            return
+        is_removed = header.base_offset > saved.last_offset
+        is_rewritten = has_same_offsets and (
+            header.count < saved.record_count or header.attributes & (DELETE_HORIZON_BIT | CONTROL_BIT)
+        )
+        if not (self._generation.retention.is_compacted and (is_removed or is_rewritten)):
+            raise HistoryBroken(
+                f"partition {number} was truncated, and has another record at offset {saved.last_offset}"
+            )
+
+
+def first_offset_to_read(partition: SavedPartition) -> int:
+    """Return an offset in the last saved batch if the source still has it, and otherwise the first new one."""
+    last = partition.last_batch
+    if last is not None and partition.log_start_offset <= last.last_offset:
+        return last.last_offset
+    return partition.end_offset
+
+
+def as_plain_batch(batch: bytes, header: BatchHeader, first_offset: int) -> bytes:
+    """Return the batch outside of its transaction, and without the deleted records before `first_offset`."""
+    if header.is_transactional:
+        header = header._replace(attributes=header.attributes & ~TRANSACTIONAL_BIT)
+        records = batch[HEADER_SIZE:]
+        batch = pack_header(header, [records]) + records
+    if header.base_offset < first_offset:
+        return without_records_before(first_offset, batch, header)
+    return batch
+
+
+def segment_for_append(partition: SavedPartition) -> Segment:
+    """Return the last segment, or add one if that is full, or if the source has begun to delete its records."""
+    if partition.segments:
+        last = partition.segments[-1]
+        is_partly_deleted = last.base_offset < partition.log_start_offset and last.size >= MIN_SEGMENT_BYTES
+        if (
+            last.size < SEGMENT_BYTES
+            and not is_partly_deleted
+            and last.end_offset > partition.log_start_offset
+        ):
+            return last
+    partition.segments.append(Segment(partition.end_offset, partition.end_offset))
+    return partition.segments[-1]

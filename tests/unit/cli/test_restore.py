@@ -1,0 +1,341 @@
+"""`pykbroker restore`: what it brings back, what it refuses, and how it continues."""
+
+from __future__ import annotations
+
+import shutil
+from pathlib import Path
+
+import pytest
+from confluent_kafka import Producer
+
+from pykbroker.cli.backups import restore_run
+from pykbroker.client.cluster import Cluster
+from pykbroker.client.errors import CommandError
+from pykbroker.client.group_offsets import fetch_offsets
+from pykbroker.client.record_writer import RecordWriter
+from pykbroker.client.share_group_requests import set_start_offsets, start_offsets
+from pykbroker.testing import Broker
+from tests.support.cli.backups import (
+    begin,
+    contents,
+    module_target,
+    set_offset,
+    site,
+    transactional_producer,
+    unread,
+    values,
+)
+from tests.support.cli.groups import active_consumer
+from tests.support.cli.interleaving import before_first_call
+from tests.support.registry.rest_client import register, send
+from tests.support.waiting import DEADLINE_S
+
+__all__ = ["module_target", "site"]
+
+OLD_MS = 1_700_000_000_000
+AUTHORIZER = {
+    "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+    "super.users": "User:ANONYMOUS",
+}
+
+
+@pytest.mark.parametrize(
+    "config",
+    [
+        {"retention.ms": "-1"},
+        {"message.timestamp.type": "LogAppendTime"},
+        {"cleanup.policy": "compact", "compression.type": "zstd", "max.message.bytes": "2000"},
+    ],
+)
+def test_records_and_settings_are_unchanged(site, config):
+    site.old.create_topic("orders", 3, config)
+    site.old.produce("orders", "a", None, key="k", headers=[("h", b"\xff"), ("h", None)], timestamp_ms=OLD_MS)
+    site.old.produce("orders", b"", key=b"", partition=2)
+    site.backup()
+    site.new.clock.advance(seconds=1)
+    site.restore()
+    assert contents(site.new) == contents(site.old)
+    assert site.new.topics == site.old.topics
+
+
+@pytest.mark.slower
+def test_every_group_continues_with_the_same_record(site):
+    site.old.produce("orders", "deleted", "a")
+    producer = transactional_producer(site.old, "shop")
+    for commits in (True, False, True):
+        begin(producer, f"{commits} 1", f"{commits} 2")
+        producer.commit_transaction(DEADLINE_S) if commits else producer.abort_transaction(DEADLINE_S)
+    site.delete_before(1)
+    groups = {f"group-{offset}": offset for offset in range(12)}
+    for group, offset in groups.items():
+        set_offset(site.old, group, offset)
+    site.backup()
+    site.restore()
+    assert values(site.new) == ["a", "True 1", "True 2", "True 1", "True 2"]
+    for group in groups:
+        assert unread(site.new, group) == unread(site.old, group)
+
+
+def test_offset_metadata_and_share_groups_are_restored(site):
+    site.old.produce("orders", "a", "b", "c")
+    site.delete_before(1)
+    set_offset(site.old, "streams", 2, metadata="state")
+    with Cluster.bootstrap(site.old.bootstrap_servers, None) as cluster:
+        set_start_offsets(cluster, "workers", {("orders", 0): 2})
+    site.backup()
+    site.restore()
+    with Cluster.bootstrap(site.new.bootstrap_servers, None) as cluster:
+        committed = fetch_offsets(cluster, {"streams": site.new.id})["streams"]["orders", 0]
+        assert (committed.offset, committed.metadata) == (1, "state")
+        assert start_offsets(cluster, "workers")["orders", 0].offset == 1
+
+
+def test_deleted_records_return_only_on_request(site):
+    site.old.produce("orders", "a", "b", "c")
+    set_offset(site.old, "billing", 2)
+    site.backup()
+    site.delete_before(1)
+    site.backup()
+    site.restore()
+    site.restore("--topic", "orders", "--as", "all", "--include-deleted")
+    assert (values(site.new), values(site.new, "all")) == (["b", "c"], ["a", "b", "c"])
+    assert unread(site.new, "billing") == unread(site.new, "billing", "all") == ["c"]
+
+
+def test_one_topic_is_restored_into_its_own_broker_and_nothing_else_changes(site):
+    site.old.create_topic("orders", 2)
+    site.old.produce("orders", "a", "b")
+    site.old.produce("other", "x", "y")
+    set_offset(site.old, "billing", 1)
+    set_offset(site.old, "billing", 1, "other")
+    site.backup()
+    set_offset(site.old, "billing", 2, "other")
+    site.old.delete_topic("orders")
+    site.old.create_topic("orders")  # as a consumer's metadata request does
+    site.new = site.old
+    site.restore("--topic", "orders")
+    assert values(site.old) == ["a", "b"]
+    assert site.old.topics["orders"].partitions == 2
+    assert site.old.groups["billing"].offsets == {("orders", 0): 1, ("other", 0): 2}
+
+
+def test_dry_run_changes_nothing(site):
+    site.old.produce("orders", "a", "b")
+    set_offset(site.old, "billing", 1)
+    site.backup()
+    assert "would add 1 topic with 2 records, the offsets of 1 group" in site.restore("--dry-run").err
+    assert (site.new.topics, site.new.groups) == ({}, {})
+
+
+@pytest.mark.slower(keep=1)
+@pytest.mark.parametrize("existing", [["x"], ["x", "y"], ["a"], ["a", "b", "c"]])
+def test_existing_records_stop_the_restore_before_any_change(site, existing):
+    site.old.produce("a-first", "a")
+    site.old.produce("orders", "a", "b")
+    site.backup()
+    site.new.produce("orders", *existing)
+    assert "topic orders exists and has other records" in site.restore(code=1).err
+    assert (list(site.new.topics), values(site.new)) == (["orders"], existing)
+
+
+@pytest.mark.parametrize(
+    ("damage", "message"),
+    [
+        (lambda data: data[:-1] + b"!", "its checksum is wrong"),
+        (lambda data: b"\1" + data[1:], "its checksum is wrong"),
+        (lambda data: data[:-3], "its last 3 bytes are missing"),
+    ],
+)
+def test_damaged_segment_stops_the_restore_before_any_change(site, damage, message):
+    site.old.produce("a-first", "a")
+    site.old.produce("orders", "b")
+    site.backup()
+    (segment,) = site.path.rglob("orders-0/*.log")
+    segment.write_bytes(damage(segment.read_bytes()))
+    assert f"{segment} is damaged: {message}" in site.restore(code=1).err
+    assert not site.new.topics
+    site.restore("--exclude-topic", "orders")
+    assert list(site.new.topics) == ["a-first"]
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "message"),
+    [('"orders"', '"orderz"', "its checksum is wrong"), ('"format": 1', '"format": 9', "format version 9")],
+)
+def test_damaged_or_newer_manifest_is_refused(site, old, new, message):
+    site.old.produce("orders", "a")
+    site.backup()
+    manifest = site.path / "backup.jsonl"
+    manifest.write_text(manifest.read_text().replace(old, new))
+    assert message in site.restore(code=1).err
+    assert message in site.backup(code=1).err
+    assert site.segments()
+
+
+def test_backup_of_format_1_is_restored(site):
+    shutil.copytree(Path(__file__).with_name("backup_format_1"), site.path)
+    site.restore("--without", "acls")
+    assert values(site.new) == ["b", "c"]
+    assert unread(site.new, "billing") == ["c"]
+    assert site.new.topics["orders"].config == {"retention.ms": "-1"}
+
+
+@pytest.mark.slower
+def test_stricter_retention_is_refused_with_the_option_that_changes_it(site):
+    with Broker({"log.retention.ms": -1}) as site.old:
+        site.old.produce("orders", "old", timestamp_ms=OLD_MS)
+        site.backup()
+    assert "give --set retention.ms=-1" in site.restore(code=1).err
+    assert not site.new.topics
+    site.restore("--set", "retention.ms=-1")
+    assert (values(site.new), site.new.topics["orders"].config) == (["old"], {"retention.ms": "-1"})
+
+
+def test_backup_that_has_outlived_the_retention_is_refused(site, monkeypatch):
+    site.old.produce("orders", "a")
+    site.backup()
+    saved_ms = site.generations()[0].saved_ms
+    with monkeypatch.context() as patches:
+        clock = type("Clock", (), {"now_ms": lambda _: saved_ms + 8 * 86_400_000})
+        patches.setattr("pykbroker.cli.backups.restore_plan.SystemClock", clock)
+        assert "since the backup, so the topic would delete them; give --set" in site.restore(code=1).err
+
+
+def test_records_that_the_source_would_have_deleted_too_are_no_obstacle(site):
+    site.old.produce("orders", "expired", timestamp_ms=OLD_MS)
+    site.old.produce("orders", "new")
+    site.backup()
+    site.restore()
+    assert values(site.new) == ["expired", "new"]
+
+
+@pytest.mark.slower
+def test_default_cleanup_policy_of_the_source_is_kept(site):
+    with Broker({"log.cleanup.policy": "compact"}) as site.old:
+        site.old.produce("orders", "current", key="k", timestamp_ms=OLD_MS)
+        site.backup()
+    site.restore()
+    assert site.new.topics["orders"].config == {"cleanup.policy": "compact"}
+
+
+@pytest.mark.slower(keep=1)
+@pytest.mark.parametrize("failing_call", range(1, 8))
+def test_interrupted_restore_continues_without_duplicates(site, monkeypatch, failing_call):
+    for topic in ("orders", "other"):
+        site.old.create_topic(topic, config={"max.message.bytes": 1000})
+        for value in "ab":
+            site.old.produce(topic, value * 600)
+    set_offset(site.old, "billing", 1)
+    site.backup()
+    calls = []
+
+    def failing_afterwards(original):
+        def call(*arguments, **options):
+            result = original(*arguments, **options)
+            calls.append(original)
+            if len(calls) == failing_call:
+                raise CommandError("the connection was lost")
+            return result
+
+        return call
+
+    with monkeypatch.context() as patches:
+        for owner, name in (
+            (RecordWriter, "write_chunk"),
+            (restore_run, "commit"),
+            (restore_run, "alter_configs"),
+        ):
+            patches.setattr(owner, name, failing_afterwards(getattr(owner, name)))
+        assert "run the same command again" in site.restore(code=1).err
+    site.restore()
+    for topic in ("orders", "other"):
+        assert contents(site.new, topic) == contents(site.old, topic)
+    assert site.new.topics == site.old.topics
+    assert unread(site.new, "billing") == ["b" * 600]
+
+
+def test_repeated_restore_does_not_rewind_groups(site):
+    site.old.produce("orders", "a", "b")
+    set_offset(site.old, "billing", 1)
+    site.backup()
+    site.restore()
+    set_offset(site.new, "billing", 2)
+    assert "Restored 0 topics" in site.restore().err
+    assert (values(site.new), unread(site.new, "billing")) == (["a", "b"], [])
+
+
+def test_another_producer_fails_the_restore(site, monkeypatch):
+    site.old.produce("orders", "a")
+    site.backup()
+    before_first_call(monkeypatch, RecordWriter, "write_chunk", lambda: site.new.produce("orders", "early"))
+    assert "another producer writes to orders" in site.restore(code=1).err
+
+
+@pytest.mark.slower
+def test_active_group_stops_the_restore_before_any_change(site):
+    site.old.produce("other", "a")
+    set_offset(site.old, "billing", 1, "other")
+    site.backup()
+    site.new.produce("orders", "x")
+    with active_consumer(site.new, "billing"):
+        assert "stop the consumers of billing" in site.restore(code=1).err
+        assert "other" not in site.new.topics
+        site.restore("--without", "groups")
+
+
+def test_small_batches_share_one_request(site):
+    for number in range(50):
+        site.old.produce("orders", str(number))
+    site.backup()
+    site.restore()
+    assert contents(site.new) == contents(site.old)
+    assert len(site.new.requests.of("Produce")) == 1
+
+
+@pytest.mark.slower
+def test_large_compressed_batches_fit_the_topics_limit(site):
+    site.old.create_topic("orders", config={"max.message.bytes": 5000})
+    producer = Producer(site.old.client_settings() | {"compression.type": "gzip", "linger.ms": 1000})
+    for _ in range(100):
+        producer.produce("orders", b"x" * 9000)
+    assert producer.flush(DEADLINE_S) == 0
+    site.backup()
+    site.restore()
+    assert len(site.new.records("orders")) == 100
+
+
+@pytest.mark.slower
+def test_acls_and_quotas_are_restored_and_need_an_authorizer(site):
+    with Broker(AUTHORIZER) as site.old:
+        site.old.produce("orders", "a")
+        assert site.run(site.old, "acl", "allow", "shop", "write", "--topic", "orders").code == 0
+        assert site.run(site.old, "config", "set", "user", "shop", "producer_byte_rate=1000").code == 0
+        site.backup()
+        assert "this cluster has no authorizer" in site.restore(code=1).err
+        with Broker(AUTHORIZER) as site.new:
+            site.restore()
+            for command in (("acl", "list"), ("config", "describe", "user", "shop")):
+                assert "shop" in site.run(site.new, *command).out
+                assert site.run(site.new, *command) == site.run(site.old, *command)
+
+
+@pytest.mark.slower
+@pytest.mark.parametrize("present", [[], ['"int"'], ['"long"']])
+def test_schemas_keep_their_ids_and_a_conflict_is_an_error(site, present):
+    with Broker() as site.old, Broker() as site.new:
+        register(site.old.schema_registry_url, "first", '"int"')
+        assert register(site.old.schema_registry_url, "a-second", '"string"') == 2
+        site.old.produce("orders", "a")
+        site.backup()
+        for text in present:
+            register(site.new.schema_registry_url, "first", text)
+
+        if present == ['"long"']:
+            assert "the schema ID 1 of subject first belongs to another schema" in site.restore(code=1).err
+            assert not site.new.topics
+            return
+        site.restore()
+        url = site.new.schema_registry_url
+        assert register(url, "third", '"double"') == 3
+        assert send(url, "GET", "/schemas/ids/2")[1]["schema"] == '"string"'
+        assert "registry record" not in site.restore().err
