@@ -11,7 +11,7 @@ from pykbroker.cli.client_options import CLUSTER, OUTPUT, Cluster
 from pykbroker.cli.command_tree import command
 from pykbroker.cli.options import argument, flag
 from pykbroker.cli.tables import print_line, print_rows
-from pykbroker.client.errors import BrokerUnavailable, print_notice
+from pykbroker.client.errors import BrokerUnavailable, CommandError, print_notice
 from pykbroker.client.group_descriptions import describe_group, find_groups, list_all_groups
 from pykbroker.client.group_offsets import PartitionLag, describe_lags, total_lag
 from pykbroker.client.group_requests import CONSUMING_TYPES, Group
@@ -47,6 +47,7 @@ def lag(
                 if previous is not None and output == "table":
                     print_line(f"\n{time.strftime('%H:%M:%S')}")
                 print_lags(lags, rows, output)
+                report_unknown_lags(lags, is_fatal=not follow)
             previous, last_error = rows, ""
         except BrokerUnavailable as error:  # A broker may be restarting.
             if not follow or previous is None:
@@ -114,13 +115,18 @@ def print_lags(
                 )
                 warning = UNCOMMITTED_WARNING.format(count=count, topic=topic, them=them)
                 print_notice(f"Group {escape_line(group.name)} {warning}")
-    unknown = sum(each.lag is None for _, partitions in lags for each in partitions)
-    if unknown:
-        print_notice(
-            f"The sums omit {pluralize(unknown, 'partition')} without a leader, whose lag is unknown."
-        )
     if not rows and output == "table":
         print_notice("No group has committed offsets or assigned partitions.")
+
+
+def report_unknown_lags(lags: Sequence[tuple[Group, list[PartitionLag]]], is_fatal: bool) -> None:
+    count = sum(each.lag is None for _, partitions in lags for each in partitions)
+    if not count:
+        return
+    omission = f"sums omit {pluralize(count, 'partition')} without a leader, whose lag is unknown"
+    if is_fatal:
+        raise CommandError(f"the {omission}")
+    print_notice(f"The {omission}.")
 
 
 def warn_about_lost_records(group: str, lags: Iterable[int | None]) -> None:

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
 
 from pykbroker.client.connection import (
     DEFAULT_OPTIONS,
+    REQUEST_TIMEOUT_S,
     BrokerConnection,
     Connect,
     ConnectionOptions,
@@ -144,7 +145,11 @@ class Cluster:
         raise failure
 
     def send(
-        self, request: TypedRequest[Response], node: int | None = None, versions: Versions | None = None
+        self,
+        request: TypedRequest[Response],
+        node: int | None = None,
+        versions: Versions | None = None,
+        timeout_s: float = REQUEST_TIMEOUT_S,
     ) -> Response:
         """Send a request to a node, or to the bootstrap broker. `versions` overrides the range in `USABLE_VERSIONS`."""
         address = self._bootstrap if node is None else self.address(node)
@@ -155,7 +160,7 @@ class Cluster:
                 f"{format_address(address)}: this broker does not support {request._group.name.removesuffix('Request')}"
             )
         try:
-            response = broker.connection.send(version, request)
+            response = broker.connection.send(version, request, timeout_s)
             self._responsive.add(address)
             return response
         except (OSError, FrameError) as error:

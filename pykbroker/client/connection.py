@@ -32,6 +32,7 @@ if TYPE_CHECKING:
     from wire.typed import TypedRequest
 
 CONNECT_TIMEOUT_S = 10.0
+REQUEST_TIMEOUT_S = 30.0
 MAX_IDLE_MS = 60_000  # Brokers close idle connections after 10 minutes by default.
 READ_BYTES = 256 * 1024  # Smaller and larger reads measured slower for a fetch.
 
@@ -79,7 +80,9 @@ class BrokerConnection:
             return True
         return self._detects_dead_peer and readiness(self._stream.fileno()).has_ended
 
-    def send(self, version: int, request: TypedRequest[Response], timeout_s: float = 30.0) -> Response:
+    def send(
+        self, version: int, request: TypedRequest[Response], timeout_s: float = REQUEST_TIMEOUT_S
+    ) -> Response:
         """Send a request and return the response. After an OSError, which includes a timeout, the connection is unusable."""
         api: Any = request._group
         self._used_ms = self._clock.monotonic_ms()

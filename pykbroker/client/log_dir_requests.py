@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 
 from pykbroker.client import TopicPartition
 from pykbroker.client.cluster import Cluster
+from pykbroker.client.connection import REQUEST_TIMEOUT_S
 from pykbroker.client.errors import CommandError, require_success
 from pykbroker.client.topic_lookup import group_by_topic, partitions_by_key
 from wire.messages.describe_log_dirs import (
@@ -20,12 +21,17 @@ from wire.messages.describe_log_dirs import (
 if TYPE_CHECKING:
     from wire.messages.metadata import MetadataResponseTopic
 
+SIZES_TIMEOUT_S = 5.0  # A listing is useful without sizes, above all while a broker's disk hangs.
+
 LogDirs = Sequence[DescribeLogDirsResult]
 """The log directories of one broker."""
 
 
 def describe_log_dirs(
-    cluster: Cluster, node: int, partitions: Iterable[TopicPartition] | None = None
+    cluster: Cluster,
+    node: int,
+    partitions: Iterable[TopicPartition] | None = None,
+    timeout_s: float = REQUEST_TIMEOUT_S,
 ) -> LogDirs:
     """Describe a broker's log directories, with the replicas of these partitions, or of all."""
     topics = None
@@ -34,7 +40,7 @@ def describe_log_dirs(
             DescribableLogDirTopic(topic=topic, partitions=numbers)
             for topic, numbers in group_by_topic(partitions).items()
         ]
-    response = cluster.send(DescribeLogDirsRequest(topics=topics), node)
+    response = cluster.send(DescribeLogDirsRequest(topics=topics), node, timeout_s=timeout_s)
     require_success(response, f"log directories of broker {node}")
     return response.results
 
@@ -60,7 +66,7 @@ def partition_sizes(cluster: Cluster, topics: Iterable[MetadataResponseTopic]) -
     for leader, partitions in by_leader.items():
         # The leader may be down or lack the API, and the user may lack the DESCRIBE permission on the cluster.
         with suppress(CommandError):
-            sizes |= replica_sizes(describe_log_dirs(cluster, leader, partitions))
+            sizes |= replica_sizes(describe_log_dirs(cluster, leader, partitions, SIZES_TIMEOUT_S))
     return sizes
 
 

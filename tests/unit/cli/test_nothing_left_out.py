@@ -15,6 +15,7 @@ from pykbroker.client.cluster import Cluster
 from pykbroker.client.record_files.segment_files import read_segments
 from pykbroker.client.record_reader import RecordReader
 from pykbroker.server.partitions.partition import Partition
+from tests.support.cli.interleaving import before_first_call
 from tests.support.waiting import DEADLINE_S
 
 OLD_MS = 1_700_000_000_000
@@ -31,17 +32,6 @@ def open_transaction(broker, name, value):
 
 def values(lines):
     return [json.loads(line)["value"] for line in lines.splitlines()]
-
-
-def before_first_call(monkeypatch, owner, name, action):
-    original = getattr(owner, name)
-
-    def replacement(*arguments, **options):
-        monkeypatch.setattr(owner, name, original)
-        action()
-        return original(*arguments, **options)
-
-    monkeypatch.setattr(owner, name, replacement)
 
 
 @pytest.mark.slower
@@ -214,16 +204,7 @@ def test_delete_records_reports_what_it_has_deleted_despite_an_error(run, new_le
     assert (done.code, "the records before offset 2 are deleted" in done.out) == (1, True)
 
 
-@pytest.mark.parametrize(
-    "words",
-    [
-        "group reset readers --topic orders --to earliest --execute",
-        "kafka-get-offsets --topic orders",
-        "import - --topic orders",
-    ],
-)
-def test_partition_without_a_leader_is_not_left_out_silently(run, broker, monkeypatch, words):
-    broker.create_topic("orders", 2)
+def hide_leader_of_partition_1(monkeypatch):
     metadata = Cluster.metadata
 
     def without_a_leader(cluster, request):
@@ -235,8 +216,31 @@ def test_partition_without_a_leader_is_not_left_out_silently(run, broker, monkey
         return response
 
     monkeypatch.setattr(Cluster, "metadata", without_a_leader)
+
+
+@pytest.mark.parametrize(
+    "words",
+    [
+        "group reset readers --topic orders --to earliest --execute",
+        "kafka-get-offsets --topic orders",
+        "import - --topic orders",
+    ],
+)
+def test_partition_without_a_leader_is_not_left_out_silently(run, broker, monkeypatch, words):
+    broker.create_topic("orders", 2)
+    hide_leader_of_partition_1(monkeypatch)
     done = run(*words.split())
     assert (done.code, "there is no leader of orders-1" in done.err) == (1, True)
+
+
+def test_lag_fails_after_printing_a_sum_without_a_partition(run, broker, monkeypatch):
+    broker.create_topic("orders", 2)
+    broker.produce("orders", "a")
+    run("group", "reset", "readers", "--topic", "orders", "--to", "earliest", "--execute")
+    hide_leader_of_partition_1(monkeypatch)
+    done = run("lag", "--output", "json")
+    assert (done.code, done.json[0]["lag"]) == (1, 1)
+    assert "the sums omit 1 partition without a leader" in done.err
 
 
 def test_import_assumes_the_default_retention_if_it_may_not_read_the_setting(run, broker):

@@ -9,6 +9,7 @@ import pytest
 from pykbroker import cli
 from pykbroker.testing import Broker
 from tests.support.cli.fixtures import Run
+from tests.support.waiting import eventually
 from wire.errors import ErrorCode
 from wire.messages.delete_topics import DeletableTopicResult
 
@@ -31,6 +32,18 @@ def test_sizes_are_shown_if_the_broker_reports_them(run: Run, broker: Broker) ->
     assert run("topic", "describe", "orders").out.count("  2.1 kB\n") == 2
     with broker.faults.on("DescribeLogDirs").fail("CLUSTER_AUTHORIZATION_FAILED"):
         done = run("topics", "--output", "json")
+    assert (done.code, done.json[0]["bytes"]) == (0, None)
+
+
+@pytest.mark.slower
+def test_topics_are_listed_while_a_leader_does_not_report_sizes(
+    run: Run, broker: Broker, monkeypatch
+) -> None:
+    monkeypatch.setattr("pykbroker.client.log_dir_requests.SIZES_TIMEOUT_S", 0.01)
+    broker.create_topic("orders")
+    with broker.faults.on("DescribeLogDirs").hold() as held:
+        done = run("topics", "--output", "json")
+        eventually(lambda: held.hits)
     assert (done.code, done.json[0]["bytes"]) == (0, None)
 
 
