@@ -28,7 +28,6 @@ PATH_METAVARS = "FILE", "DIR", "FILE|DIR"
 SCRIPTS_HEADING = "Replacements for Kafka's scripts"
 SYNONYMS = {
     "add": "create",
-    "backup": "export",
     "alter": "set",
     "create": "add",
     "cat": "describe",

@@ -54,7 +54,7 @@ COMMAND_LINE_ERRORS = {
     "start": "Did you mean 'pykbroker serve'?",
     "metrics": "Did you mean 'pykbroker serve --metrics'?",
     "zookeeper-server-start.sh -daemon zk.properties": "Did you mean 'pykbroker zookeeper --config FILE'?",
-    "backup orders": "Did you mean 'pykbroker export'?",
+    "dump orders": "Did you mean 'pykbroker export'?",
 }
 """These errors are detected without a broker."""
 
