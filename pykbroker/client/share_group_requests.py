@@ -24,16 +24,23 @@ from wire.messages.describe_share_group_offsets import (
 )
 
 
-def start_offsets(cluster: Cluster, name: str) -> dict[TopicPartition, CommittedOffset]:
+def start_offsets(
+    cluster: Cluster, name: str, skip_errors: bool = True
+) -> dict[TopicPartition, CommittedOffset]:
     """Return the start offsets of the group's initialized partitions. The group has finished all earlier records.
 
-    `lag` is None if the coordinator has not counted it, as after a reset.
+    `lag` is None if the coordinator has not counted it, as after a reset. With `skip_errors`, omit the partitions for which
+    it returns an error.
     """
     group = DescribeShareGroupOffsetsRequestGroup(group_id=name, topics=None)
     request = DescribeShareGroupOffsetsRequest(groups=[group])
     response = send_to_coordinator(cluster, name, request)
     (row,) = response.groups
     require_success(row, f"cannot fetch the offsets of group {name}")
+    if not skip_errors:
+        for topic in row.topics:
+            for each in topic.partitions:
+                require_success(each, f"group {name}, {topic.topic_name}-{each.partition_index}")
     return {
         (topic.topic_name, each.partition_index): CommittedOffset(
             each.start_offset, each.leader_epoch, each.lag if each.lag >= 0 else None

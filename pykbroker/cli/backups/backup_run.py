@@ -13,14 +13,16 @@ Whatever cannot be saved keeps its state of the previous run, and becomes one of
 everything else, and the command then exits with 1.
 
 A copy of a compacted topic is correct only if it has every tombstone. So a topic whose tombstones may have expired since its
-last run is copied afresh, into a new directory of the same generation.
+last run is copied afresh, into a new directory of the same generation. That discards records, so it must not follow a
+change of `cleanup.policy`, which may be a mistake that is about to delete them in the cluster too. Such a change begins
+a new generation.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping
 from copy import deepcopy
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, TypeVar
 
 from pykbroker.cli.backups.folder import BackupFolder
@@ -42,11 +44,13 @@ from pykbroker.cli.backups.topic_copy import HistoryBroken, TopicCopy, check_con
 from pykbroker.cli.progress import Progress
 from pykbroker.client import TopicPartition
 from pykbroker.client.cluster import Cluster
-from pykbroker.client.errors import CommandError
+from pykbroker.client.errors import CommandError, broker_error
 from pykbroker.client.quota_requests import describe_client_quotas
 from pykbroker.client.read_ends import ReadableEnds, readable_ends, require_reached, stable_ends
-from pykbroker.client.topic_lookup import EARLIEST, format_topic_id, list_offsets
+from pykbroker.client.topic_lookup import EARLIEST, format_topic_id, list_offsets, topic_metadata
 from pykbroker.machine.clock import SystemClock
+from pykbroker.text.words import parse_list
+from wire.errors import ErrorCode
 from wire.messages.metadata import MetadataRequest
 
 if TYPE_CHECKING:
@@ -84,6 +88,7 @@ class CopiedTopic:
 
     generation: Generation
     record_count: int
+    may_lack_keys: bool
     ends_previous: str | None = None
 
 
@@ -127,6 +132,7 @@ class BackupRun:
         for name, topic in topics.items():
             try:
                 copies[name] = self._copy_topic(topic, configs[name], bounds, progress)
+                self._report_missing_records(copies[name], bounds)
             except CommandError as error:
                 fix = "; or leave it out with --exclude-topic" if error.is_unauthorized else ""
                 self.problems.append(f"Topic {name} was not saved: {error}{fix}")
@@ -191,6 +197,8 @@ class BackupRun:
         name = topic.name or ""
         if isinstance(config, CommandError):
             raise config
+        if not topic.partitions:
+            raise broker_error(topic.error_code, None, "its metadata")
         keys = [(name, number) for number in range(len(topic.partitions))]
         for key in keys:
             if key not in bounds.starts or key not in bounds.stable:
@@ -203,8 +211,7 @@ class BackupRun:
             self._describe(generation, topic, config)
             copy = TopicCopy(self._cluster, self._folder, generation)
             copy.run(starts, ends, lambda count: progress.update(f"{name}: {count:,} records"))
-            self._report_hidden_records(keys, bounds)
-            return CopiedTopic(generation, copy.record_count, ends_previous)
+            return CopiedTopic(generation, copy.record_count, copy.may_lack_keys, ends_previous)
 
         current = self._current.get(name)
         if current is None:
@@ -212,8 +219,14 @@ class BackupRun:
         try:
             if current.topic_id != format_topic_id(topic) or len(current.partitions) > len(keys):
                 raise HistoryBroken(RECREATED)
+            check_same_policy(current, config)
             check_continuity(current, starts, certain_ends)
-            return copy_into(self._continue(current, config))
+            self._check_files(current)
+            # This precedes a fresh copy, because only it notices a truncated log, and tombstones may expire meanwhile.
+            copied = copy_into(deepcopy(current))
+            if self._needs_fresh_copy(current, config):
+                return copy_into(self._without_records(current, ends))
+            return copied
         except HistoryBroken as reason:
             return copy_into(self._new_generation(topic), str(reason))
 
@@ -235,15 +248,12 @@ class BackupRun:
         self._manifest.next_directory += 1
         return self._manifest.next_directory - 1
 
-    def _continue(self, current: Generation, config: TopicConfig) -> Generation:
-        """Return a copy of the generation to append to. It is empty if a compacted topic must be copied afresh."""
-        self._check_files(current)
-        generation = deepcopy(current)
-        if self._needs_fresh_copy(current, config):
-            generation.directory = self._new_directory()
-            generation.copied_ms = self._now_ms
-            generation.partitions = []
-        return generation
+    def _without_records(self, current: Generation, ends: Mapping[int, int]) -> Generation:
+        """Return the generation for a fresh copy up to `ends`, unless that would have less than the saved one."""
+        for number, partition in enumerate(current.partitions):
+            if ends[number] < partition.end_offset:
+                raise CommandError(f"partition {number} can be read only up to offset {ends[number]}")
+        return replace(current, directory=self._new_directory(), copied_ms=self._now_ms, partitions=[])
 
     def _check_files(self, generation: Generation) -> None:
         for number, partition in enumerate(generation.partitions):
@@ -253,10 +263,10 @@ class BackupRun:
                     raise HistoryBroken(f"{path} is missing or incomplete")
 
     def _needs_fresh_copy(self, current: Generation, config: TopicConfig) -> bool:
-        # The settings may have changed at any time since the last run.
-        settings = (current.effective, config.values)
-        if not any("compact" in each.get("cleanup.policy", "") for each in settings):
+        if not current.retention.is_compacted:
             return False
+        # The setting may have changed at any time since the last run.
+        settings = (current.effective, config.values)
         tombstone_ms = min(
             int(each.get("delete.retention.ms", DEFAULT_DELETE_RETENTION_MS)) for each in settings
         )
@@ -264,7 +274,13 @@ class BackupRun:
         is_too_old = keep_since_ms is not None and current.copied_ms < keep_since_ms
         return is_too_old or SystemClock().now_ms() - current.saved_ms >= tombstone_ms
 
-    def _report_hidden_records(self, keys: list[TopicPartition], bounds: Bounds) -> None:
+    def _report_missing_records(self, copied: CopiedTopic, bounds: Bounds) -> None:
+        name = copied.generation.topic
+        if copied.may_lack_keys:
+            self.problems.append(
+                f"Topic {name} was saved in part: it is compacted faster than it is copied, so keys may be missing"
+            )
+        keys = [(name, number) for number in range(len(copied.generation.partitions))]
         ends = {key: bounds.ends.offsets[key] for key in keys}
         try:
             require_reached(self._cluster, bounds.stable, ends)
@@ -272,7 +288,7 @@ class BackupRun:
                 "records may be missing"
             )
         except CommandError as error:
-            self.problems.append(f"Topic {keys[0][0]} was saved in part: {error}")
+            self.problems.append(f"Topic {name} was saved in part: {error}")
 
     def _adopt(
         self, copies: Mapping[str, CopiedTopic], offsets: Mapping[str, list[SavedOffset]] | None
@@ -292,23 +308,33 @@ class BackupRun:
             previous = self._current.get(name)
             if previous is not None and copied.ends_previous is None:
                 generations.remove(previous)
-            elif previous is not None and copied.ends_previous is not None:
-                previous.end(copied.ends_previous, self._now_ms)
+            elif generation.number > 1:
+                reason = copied.ends_previous or RECREATED
+                if previous is not None:
+                    previous.end(reason, self._now_ms)
                 self.problems.append(
-                    f"Topic {name} begins generation {generation.number}, because {copied.ends_previous};"
-                    f" `pykbroker restore --topic {name} --generation {previous.number}` restores the earlier records"
+                    f"Topic {name} begins generation {generation.number}, because {reason}; `pykbroker restore"
+                    f" --topic {name} --generation {generation.number - 1}` restores the earlier records"
                 )
             generations.append(generation)
             self.topic_count += 1
             self.record_count += copied.record_count
 
-        for name, previous in self._current.items():
-            if name not in topic_ids:
+        self._end_deleted([name for name in self._current if name not in topic_ids])
+        generations.sort(key=lambda each: (each.topic, each.number))
+
+    def _end_deleted(self, unlisted: Collection[str]) -> None:
+        """End the generations of the unlisted topics that do not exist. The user may just have lost the permission."""
+        for name, topic in topic_metadata(self._cluster, unlisted).items() if unlisted else ():
+            if topic.error_code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
+                previous = self._current[name]
                 previous.end(DELETED, self._now_ms)
                 self.notices.append(
                     f"Topic {name} was deleted. The backup keeps it as generation {previous.number}."
                 )
-        generations.sort(key=lambda each: (each.topic, each.number))
+            elif topic.error_code and not is_excluded(name, self._options.excluded_topics):
+                error = broker_error(topic.error_code, None, f"Topic {name} was not saved")
+                self.problems.append(f"{error}; or leave it out with --exclude-topic")
 
     def _save_acls_and_quotas(self) -> None:
         acls = self._read_part(ACLS, lambda: read_acls(self._cluster))
@@ -340,3 +366,9 @@ class BackupRun:
                         segment.deleted_ms = self._now_ms
                 partition.segments = [each for each in partition.segments if not has_expired(each.deleted_ms)]
         self._manifest.generations = kept
+
+
+def check_same_policy(current: Generation, config: TopicConfig) -> None:
+    old, new = (each.get("cleanup.policy", "delete") for each in (current.effective, config.values))
+    if set(parse_list(old)) != set(parse_list(new)):
+        raise HistoryBroken(f"its cleanup.policy was changed from {old} to {new}")

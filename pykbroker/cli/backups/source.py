@@ -132,7 +132,7 @@ def read_offsets(cluster: Cluster) -> dict[str, list[SavedOffset]]:
     share_groups = {each.name for each in groups if SHARE_TYPE in (each.type, each.protocol_type)}
     coordinators = {each.name: each.coordinator for each in groups if each.name not in share_groups}
     commits = fetch_offsets(cluster, coordinators) if coordinators else {}
-    commits |= {name: start_offsets(cluster, name) for name in share_groups}
+    commits |= {name: start_offsets(cluster, name, skip_errors=False) for name in share_groups}
 
     by_topic = defaultdict(list)
     for group, offsets in sorted(commits.items()):

@@ -5,6 +5,10 @@ markers, and stores the others as non-transactional. A transaction that spans tw
 
 Offsets alone cannot show that a log was truncated and has grown again. So each copy first reads the last batch of the
 previous one again, and compares it.
+
+Compaction may remove a record during the copy in favor of one after the copy's end, and the copy would then lack that key.
+So after each pass that has found removed offsets, the copy of a compacted topic continues to the current last stable
+offsets, beyond which the log cleaner does not read.
 """
 
 from __future__ import annotations
@@ -15,6 +19,7 @@ from pykbroker.cli.backups.folder import BackupFolder
 from pykbroker.cli.backups.manifest import Generation, LastBatch, SavedPartition, Segment
 from pykbroker.client.cluster import Cluster
 from pykbroker.client.errors import CommandError
+from pykbroker.client.read_ends import last_stable_offsets
 from pykbroker.client.record_files.segment_files import without_records_before
 from pykbroker.client.record_reader import FetchedBatches, RecordReader, RecordsDeleted
 from pykbroker.machine.clock import SystemClock
@@ -33,9 +38,10 @@ from wire.records.visible import stored_batches_in
 SEGMENT_BYTES = 256 * 1024 * 1024
 MIN_SEGMENT_BYTES = 1024 * 1024  # A smaller one is not worth closing so that --keep can delete it sooner.
 STALL_MS = 60_000  # The copy fails if no partition advances for this long.
+MAX_PASSES = 10
 
 
-class HistoryBroken(Exception):
+class HistoryBroken(CommandError):
     """The topic's records do not continue the saved ones. The message says why."""
 
 
@@ -67,10 +73,13 @@ class TopicCopy:
 
     Attributes:
         record_count: The records that were appended so far.
+        may_lack_keys: Compaction has removed records during every pass.
     """
 
     def __init__(self, cluster: Cluster, folder: BackupFolder, generation: Generation) -> None:
         self.record_count = 0
+        self.may_lack_keys = False
+        self._offset_count = 0  # Unlike record_count, this includes markers and aborted records.
         self._cluster = cluster
         self._folder = folder
         self._generation = generation
@@ -81,13 +90,36 @@ class TopicCopy:
         """Copy each partition up to its end, and call `report` with `record_count` meanwhile.
 
         Raises:
-            HistoryBroken: Only for a generation that already has partitions.
+            HistoryBroken: The topic no longer continues what the generation has.
         """
         partitions = self._generation.partitions
         partitions += [SavedPartition(0, 0) for _ in range(len(partitions), len(starts))]
         for number, partition in enumerate(partitions):
             partition.log_start_offset = starts[number]
-            partition.end_offset = max(partition.end_offset, starts[number])
+
+        for _ in range(MAX_PASSES):
+            removed_count = self._count_removed_offsets()
+            self._run_pass(ends, report)
+            if not self._generation.retention.is_compacted or self._count_removed_offsets() <= removed_count:
+                return
+            ends = self._read_stable_ends()
+        self.may_lack_keys = True
+
+    def _count_removed_offsets(self) -> int:
+        """Return a number that grows by each offset which the copy has passed without finding a record."""
+        return sum(each.end_offset for each in self._generation.partitions) - self._offset_count
+
+    def _read_stable_ends(self) -> dict[int, int]:
+        keys = [(self._generation.topic, number) for number in range(len(self._generation.partitions))]
+        offsets = last_stable_offsets(self._cluster, keys)
+        if missing := [key for key in keys if key not in offsets]:
+            raise CommandError(f"partition {missing[0][1]} has no leader that can be read")
+        return {number: offset for (_, number), offset in offsets.items()}
+
+    def _run_pass(self, ends: Mapping[int, int], report: Callable[[int], None]) -> None:
+        partitions = self._generation.partitions
+        for partition in partitions:
+            partition.end_offset = max(partition.end_offset, partition.log_start_offset)
 
         while remaining := {
             number: end for number, end in ends.items() if partitions[number].end_offset < end
@@ -141,6 +173,7 @@ class TopicCopy:
                     if saved_end <= int.from_bytes(batch[:8]) < end_offset:
                         batches.append(batch)
                         self.record_count += 1
+                        self._offset_count += 1
                         partition.last_batch = None
                     continue
 
@@ -153,10 +186,12 @@ class TopicCopy:
                     header.base_offset, header.last_offset, header.count, header.crc
                 )
                 end_offset = max(end_offset, header.next_offset)
-                if is_visible and header.count:
+                count = min(header.count, header.next_offset - saved_end)
+                self._offset_count += count
+                if is_visible and count:
                     verify_crc(batch, header)
                     batches.append(as_plain_batch(batch, header, saved_end))
-                    self.record_count += min(header.count, header.next_offset - saved_end)
+                    self.record_count += count
         except WireError as error:
             raise CommandError(f"partition {number}: cannot decode the records: {error}") from error
 

@@ -11,6 +11,9 @@ import pytest
 
 from pykbroker.cli.backups import backup_run, topic_copy
 from pykbroker.cli.backups.folder import BackupFolder
+from pykbroker.client import share_group_requests
+from pykbroker.client.cluster import Cluster
+from pykbroker.client.config_requests import TOPIC, alter_configs
 from pykbroker.client.record_reader import RecordReader
 from pykbroker.machine.clock import SystemClock
 from pykbroker.testing import Broker
@@ -26,6 +29,7 @@ from tests.support.cli.backups import (
 )
 from tests.support.cli.interleaving import before_first_call
 from tests.support.waiting import DEADLINE_S
+from wire.errors import ErrorCode
 
 __all__ = ["module_target", "site"]
 
@@ -245,6 +249,101 @@ def test_compacted_topic_is_copied_afresh_after_its_tombstones_may_have_expired(
     site.restore()
     assert b"k" not in {each.key for each in site.new.records("orders")}
     assert len(site.segments()) == 1
+
+
+@pytest.mark.slower
+@pytest.mark.parametrize("max_passes", [1, 10])
+def test_key_that_is_compacted_during_the_copy_is_saved_or_reported(site, monkeypatch, max_passes):
+    def replace_value():
+        site.old.produce("orders", "new", key="k")
+        compact(site.old)
+        assert "old" not in values(site.old)
+
+    monkeypatch.setattr(topic_copy, "MAX_PASSES", max_passes)
+    with Broker() as site.old:
+        site.old.create_topic("orders", config=COMPACTED)
+        site.old.produce("orders", "old", key="k")
+        before_first_call(monkeypatch, RecordReader, "fetch", replace_value)
+        if max_passes == 1:
+            assert "keys may be missing" in site.backup(code=1).err
+        site.backup()
+    site.restore()
+    assert values(site.new) == ["new", "-"]
+
+
+def test_tombstones_that_may_expire_during_the_copy_cause_a_fresh_one(site, monkeypatch):
+    site.old.create_topic("orders", config={"cleanup.policy": "compact"})
+    site.old.produce("orders", "a", key="k")
+    site.backup()
+    site.old.produce("orders", "b", key="k")
+    before_first_call(monkeypatch, RecordReader, "fetch", lambda: run_later(monkeypatch, days=2))
+    assert "with 2 new records" in site.backup().err
+
+
+def test_partition_that_cannot_be_read_does_not_replace_a_compacted_topic(site, monkeypatch):
+    site.old.create_topic("orders", config={"cleanup.policy": "compact"})
+    site.old.produce("orders", "a", key="k")
+    site.backup()
+    run_later(monkeypatch, days=2)
+    monkeypatch.setattr("pykbroker.client.read_ends.last_stable_offsets", lambda *_: {})
+    site.backup("--transaction-wait", "0", code=1)
+    site.restore()
+    assert values(site.new) == ["a"]
+
+
+@pytest.mark.parametrize(("old", "new"), [("compact", "delete"), ("delete", "compact")])
+def test_changed_cleanup_policy_keeps_the_saved_records(site, monkeypatch, old, new):
+    site.old.create_topic("orders", config={"cleanup.policy": old})
+    site.old.produce("orders", "a", "b", key="k")
+    site.backup()
+    with Cluster.bootstrap(site.old.bootstrap_servers, None) as cluster:
+        alter_configs(cluster, TOPIC, "orders", {"cleanup.policy": new})
+    run_later(monkeypatch, days=2)
+    assert f"cleanup.policy was changed from {old} to {new}" in site.backup(code=1).err
+    site.backup()
+    site.restore("--topic", "orders", "--generation", "1")
+    assert (values(site.new), site.new.topics["orders"].config) == (["a", "b"], {"cleanup.policy": old})
+
+
+def test_topic_that_returns_after_a_run_without_it_fails_once(site):
+    site.old.produce("orders", "a")
+    site.backup()
+    site.old.delete_topic("orders")
+    site.backup()
+    site.old.create_topic("orders")
+    assert "--generation 1` restores the earlier records" in site.backup(code=1).err
+    site.backup()
+
+
+@pytest.mark.slower
+def test_topic_that_becomes_hidden_is_not_taken_for_deleted(site, monkeypatch):
+    settings = {"authorizer.class.name": "kafka.security.authorizer.AclAuthorizer"}
+    with Broker(settings | {"allow.everyone.if.no.acl.found": "true"}) as site.old:
+        site.old.produce("orders", "a")
+        site.backup()
+        assert site.run(site.old, "acl", "allow", "shop", "read", "--topic", "orders").code == 0
+        assert "Topic orders was not saved" in site.backup(code=1).err
+        run_later(monkeypatch, days=2)
+        site.backup("--keep", "1d", "--exclude-topic", "orders")
+    site.restore("--without", "acls")
+    assert values(site.new) == ["a"]
+
+
+def test_start_offset_that_cannot_be_read_is_reported_and_stays(site, monkeypatch):
+    site.old.produce("orders", "a", "b")
+    with Cluster.bootstrap(site.old.bootstrap_servers, None) as cluster:
+        share_group_requests.set_start_offsets(cluster, "workers", {("orders", 0): 1})
+    site.backup()
+    send = share_group_requests.send_to_coordinator
+
+    def fail_partition(*arguments):
+        response = send(*arguments)
+        response.groups[0].topics[0].partitions[0].error_code = ErrorCode.UNKNOWN_SERVER_ERROR
+        return response
+
+    monkeypatch.setattr(share_group_requests, "send_to_coordinator", fail_partition)
+    assert "The groups were not saved" in site.backup(code=1).err
+    assert [each.offset for each in site.generations()[0].offsets] == [1]
 
 
 def test_keep_removes_only_what_the_cluster_deleted_long_ago(site, monkeypatch):
