@@ -7,6 +7,7 @@ topic_copy       appends a topic's new records, and notices where they do not co
 backup_run       one run: which generation each topic goes to, and what --keep removes
 saved_records    reads a partition's saved records, and maps their offsets to those after a restore
 restore_plan     chooses and checks everything before a restore changes the cluster
+permissions      checks that the user may do all of a restore
 restore_run      creates and loads the topics, and then sets the offsets, the settings, the quotas and the ACLs
 schemas          merges the saved schemas into the registry's topic
 """

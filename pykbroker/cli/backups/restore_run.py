@@ -11,6 +11,7 @@ from collections.abc import Mapping, Sequence
 
 from pykbroker.cli.backups.folder import BackupFolder
 from pykbroker.cli.backups.manifest import Generation, Quota, SavedOffset
+from pykbroker.cli.backups.permissions import require_permissions
 from pykbroker.cli.backups.restore_plan import (
     RestoreOptions,
     TopicPlan,
@@ -35,6 +36,7 @@ from pykbroker.client.record_writer import BATCH_BYTES, RecordWriter
 from pykbroker.client.share_group_requests import set_start_offsets
 from pykbroker.client.topic_lookup import LATEST, list_offsets, topic_metadata
 from pykbroker.client.topic_requests import add_partitions, create_topic, topic_exists
+from pykbroker.core.security.operations import AclOperation
 from pykbroker.registry.records import TOPIC as SCHEMAS_TOPIC
 from pykbroker.registry.topic import ensure_compacted
 from pykbroker.text.words import join_first
@@ -89,6 +91,7 @@ class RestoreRun:
                 plan = new_plan(cluster, self._folder, generation, name, self._options)
                 check_topic(cluster, plan, self._options, progress)
                 self.plans.append(plan)
+        self._check_permissions()
         self._check_groups()
 
     def _check_schemas(self, generation: Generation) -> None:
@@ -110,6 +113,15 @@ class RestoreRun:
             for offset in plan.offsets:
                 groups[offset.group].append((plan.name, offset))
         return groups
+
+    def _check_permissions(self) -> None:
+        # Commits need READ, and so does a restore that continues after an interruption.
+        needed = (AclOperation.WRITE, AclOperation.READ, AclOperation.ALTER_CONFIGS)
+        names = [each.name for each in self._unfinished_plans()]
+        if self.schema_records:
+            names.append(SCHEMAS_TOPIC)
+        topics = dict.fromkeys(names, needed)
+        require_permissions(self._cluster, topics, self.offsets_by_group(), creates_acls=bool(self.acls))
 
     def _check_groups(self) -> None:
         groups = self.offsets_by_group()

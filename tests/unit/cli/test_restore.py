@@ -320,6 +320,31 @@ def test_acls_and_quotas_are_restored_and_need_an_authorizer(site):
 
 
 @pytest.mark.slower
+@pytest.mark.parametrize(
+    ("operation", "resource"),
+    [
+        ("write", "--topic orders"),
+        ("read", "--topic orders"),
+        ("alter-configs", "--topic orders"),
+        ("read", "--group billing"),
+        ("alter", "--cluster"),
+    ],
+)
+def test_missing_permission_stops_the_restore_before_any_change(site, operation, resource):
+    settings = AUTHORIZER | {"super.users": "User:admin", "allow.everyone.if.no.acl.found": "true"}
+    with Broker(AUTHORIZER) as site.old:
+        site.old.produce("orders", "a")
+        set_offset(site.old, "billing", 1)
+        assert site.run(site.old, "acl", "allow", "shop", "write", "--topic", "other").code == 0
+        site.backup()
+    with Broker(settings) as site.new:
+        for rule in (f"allow ANONYMOUS all {resource}", f"deny ANONYMOUS {operation} {resource}"):
+            assert site.run(site.new, "acl", *rule.split()).code == 0
+        assert f"needs the {operation.upper().replace('-', '_')} permission" in site.restore(code=1).err
+        assert not site.new.topics
+
+
+@pytest.mark.slower
 @pytest.mark.parametrize("present", [[], ['"int"'], ['"long"']])
 def test_schemas_keep_their_ids_and_a_conflict_is_an_error(site, present):
     with Broker() as site.old, Broker() as site.new:
