@@ -224,6 +224,7 @@ def move(
     else:
         Mover(cluster, snapshot, disks, moves, rate=None, is_paced=False).start()
         result = "The reassignment has started; `pykbroker reassign list` shows its progress."
+    require_topics(cluster, topics)  # The mover skips a topic that was deleted meanwhile.
     plans.require_leaders(snapshot, snapshot.partitions_of(names))
     print_notice(result if moves else NOTHING_TO_MOVE)
 

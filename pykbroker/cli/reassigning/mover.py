@@ -231,12 +231,14 @@ class Mover:
         """Fail if others have changed a partition, and skip the partitions that they have deleted."""
         now_ms = self._clock.monotonic_ms()
         overdue = [each for each, since_ms in self._surprised_ms.items() if now_ms - since_ms >= SETTLE_MS]
+        for partition in overdue:
+            self._finish(partition)
         if changed := [partition for partition in overdue if partition in states]:
             raise ChangedByOthers(
                 f"someone else has cancelled or changed the reassignment of {format_partitions(changed)}"
             )
-        for partition in overdue:
-            self._finish(partition)
+        if overdue:
+            self._line.notice(f"Skipped {format_partitions(overdue)}: the topic was deleted.")
 
     def _start(self, starting: States, moving: States) -> None:
         copies = {}

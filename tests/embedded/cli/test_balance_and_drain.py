@@ -239,6 +239,7 @@ def test_wait_of_a_move_fails_after_a_cancellation(operator, cluster, monkeypatc
         )
         result = operator.run("reassign move orders --brokers 2 --execute --wait", code=1)
     assert "someone else has cancelled or changed the reassignment of orders-0" in result.err
+    assert "continue to move" not in result.err
 
 
 def test_full_disk_is_reported_and_a_cancellation_ends_the_command(operator, cluster, on_notice, monkeypatch):
@@ -264,8 +265,17 @@ def test_deleted_topic_is_skipped(operator, cluster, monkeypatch):
     monkeypatch.setattr(mover, "MAX_IN_FLIGHT", 1)
     monkeypatch.setattr(mover, "SETTLE_MS", 0)
     operator.on_start(before=once(lambda: cluster.delete_topic("b")))
-    operator.run("reassign drain 2 --execute")
+    assert "Skipped b-0: the topic was deleted." in operator.run("reassign drain 2 --execute").err
     assert operator.replicas() == {0: 1}
+
+
+def test_move_fails_if_its_topic_is_deleted(operator, cluster, monkeypatch):
+    operator.create({"orders": [[0]]})
+    monkeypatch.setattr(mover, "SETTLE_MS", 0)
+    operator.on_start(after=once(lambda: cluster.delete_topic("orders")))
+    result = operator.run("reassign move orders --brokers 2 --execute --wait", code=1)
+    assert "orders" in result.err.splitlines()[-1]
+    assert "complete" not in result.err
 
 
 def test_leader_that_cannot_be_elected_does_not_block_the_end(operator, cluster, monkeypatch):
