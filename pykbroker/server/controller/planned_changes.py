@@ -4,8 +4,8 @@ Before it writes such a change, the controller asks the leader to yield (partiti
 meanwhile, so the leader epoch that it names is the one that it ends. The leader's response decides:
 
 - The successor has all acknowledged records: the change is written.
-- It lacks some: the change is left out, and tried again. The successor catches up or leaves the ISR, since the leader now
-  acknowledges only committed records.
+- It lacks some: the change is left out, and tried again. The successor catches up or leaves the ISR, since the leader
+  acknowledges no uncommitted record while the successor makes progress.
 - There is no response within RESPONSE_TIMEOUT_S: the change is written, because it may be what ends an outage. It can then
   lose records that were written with `acks=1`, as the failure of that leader would.
 """

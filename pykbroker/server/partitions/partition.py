@@ -326,6 +326,11 @@ class Partition:
         """Acknowledge no uncommitted record in this leader epoch, which the controller is about to end (yielding.py)."""
         self._yielding = Yielding(leader_epoch, self.clock.monotonic_ms())
 
+    def stop_yielding(self) -> None:
+        if self._yielding is not None:
+            self._yielding = None
+            self.waiters.wake_all()
+
     def count_missing_on(self, broker_id: int) -> int:
         """Return how many of the records that may have been acknowledged with `acks=1` an ISR member may lack."""
         if self.followers is None:
@@ -538,8 +543,7 @@ class Partition:
         if self.followers is not None and self.options.session_may_have_expired():
             self.doubt_leadership()  # After a pause of the whole process, no task has noticed the expiry yet.
         if self._yielding is not None and self._yielding.has_expired(self.clock.monotonic_ms()):
-            self._yielding = None
-            self.waiters.wake_all()
+            self.stop_yielding()
         return self.in_doubt or self._yielding is not None or (self.flush_messages > 0 and self.needs_flush)
 
     def is_stored(self, offset: int, truncations: int) -> bool:
@@ -550,7 +554,8 @@ class Partition:
             raise self._not_leader_error()
         if self.flush_messages and self.awaits_flush(offset):
             return False
-        return not self.in_doubt and self._yielding is None
+        is_yielding = self._yielding is not None and not self._yielding.has_expired(self.clock.monotonic_ms())
+        return not self.in_doubt and not is_yielding
 
     def awaits_flush(self, offset: int) -> bool:
         """Return whether a required flush has yet to cover the records before `offset`."""

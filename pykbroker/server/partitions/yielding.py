@@ -6,10 +6,15 @@ until its successor has them (`wait_until_replicated`). A broker that stops does
 For an election or a reassignment, the controller requests it (controller/planned_changes.py), and the leader *yields*:
 
 1. For REJECTION_MS, it rejects writes with `acks=1`. They are not appended, so their retry on the successor is no duplicate.
+   While the successor catches up, the controller repeats its request, and each one starts this time again.
 2. If it still leads then, the change is slow or has failed, and the leader cannot know which. So it accepts these writes
    again, but acknowledges them only when they are committed, which is safe in both cases.
-3. It stops yielding in a later leader epoch, or at the first write after MAX_YIELD_MS. The controller sends no request
-   for that, so a controller that dies leaves no leader behind that rejects writes.
+3. It stops yielding in a later leader epoch, or after MAX_YIELD_MS. The controller sends no request for that, so a
+   controller that dies leaves no leader behind that rejects writes.
+
+A successor that lacks acknowledged records, and has fetched none for MAX_STALL_MS, is *stalled*. It may stay in the ISR for
+`replica.lag.time.max.ms`, and writes must not wait that long. So the leader does not yield to it, and reports the change as
+not safe, which makes the controller leave it out.
 
 Unlike a suspended leader, it keeps serving consumers, coordinators and writes with `acks=all`. They lose nothing by the
 change, and each rejection would cost them a backoff.
@@ -37,6 +42,7 @@ T = TypeVar("T")
 
 REJECTION_MS = 1_000
 MAX_YIELD_MS = 20_000  # A controller whose write takes this long has usually lost its session.
+MAX_STALL_MS = 3_000  # A slow link must get the time for one large fetch.
 FETCH_TIMEOUT_S = 0.5  # Writes wait for the followers meanwhile, and one may be down or stopping.
 POLL_INTERVAL_S = 0.005
 
@@ -57,19 +63,39 @@ class Yielding(NamedTuple):
 async def yield_leaderships(
     changes: Iterable[PlannedChange], find_partition: Callable[[bytes, int], Partition]
 ) -> list[PlannedChange]:
-    """Make these leaders yield, and return the changes whose successors still lack records after a short wait."""
+    """Make these leaders yield, and return the changes that are still not safe after a short wait."""
     partitions = {}
+    stalled = set()
     for change in changes:
         # A replica that is missing or cannot be opened has nothing to hand over.
         with suppress(ApiError):
             partition = find_partition(change.topic_id, change.partition)
             if partition.leader_epoch <= change.leader_epoch:
-                partition.yield_leadership(change.leader_epoch)
                 partitions[change] = partition
 
-    return await wait_until_replicated(
+    for change, partition in partitions.items():
+        if is_stalled(partition, change.successor):
+            stalled.add(change)
+            partition.stop_yielding()
+        else:
+            partition.yield_leadership(change.leader_epoch)
+
+    # This waits for stalled successors too, because the controller repeats its request at once.
+    lagging = await wait_until_replicated(
         partitions, lambda change: partitions[change].count_missing_on(change.successor), FETCH_TIMEOUT_S
     )
+    return sorted(stalled.union(lagging))
+
+
+def is_stalled(partition: Partition, successor: int) -> bool:
+    if partition.followers is None or not partition.count_missing_on(successor):
+        return False
+    follower = partition.followers.followers.get(successor)
+    if follower is None:
+        return False
+    # An ISR member counts as caught up at the start of the leader epoch.
+    last_progress_ms = max(follower.progress_ms, follower.caught_up_ms)
+    return partition.clock.monotonic_ms() - last_progress_ms >= MAX_STALL_MS
 
 
 async def wait_until_replicated(

@@ -9,7 +9,7 @@ import trio
 from pykbroker.api.handlers import update_metadata
 from pykbroker.errors import ApiError
 from pykbroker.server.controller.planned_changes import RESPONSE_TIMEOUT_S
-from pykbroker.server.partitions.yielding import MAX_YIELD_MS, REJECTION_MS
+from pykbroker.server.partitions.yielding import MAX_STALL_MS, MAX_YIELD_MS, REJECTION_MS
 from tests.support.world.admin import create_topic_on
 from tests.support.world.cluster import UNLIMITED_RETENTION
 from tests.support.world.decorators import on_cluster
@@ -163,6 +163,48 @@ async def test_hung_successor_without_the_records_is_not_elected(cluster):
     assert await elect(cluster) is None
     await trio.sleep(1)
     assert await cluster.consume("t") == [b"v"]
+
+
+@pytest.mark.parametrize("change", ["election", "reassignment"])
+@on_cluster(SETTINGS, delay_s=0.001)
+async def test_stalled_successor_does_not_block_writes(cluster, change):
+    """The controller reaches the successor, so it repeats its request."""
+    leader, preferred = await with_other_preferred_leader(cluster)
+    state_machine = cluster.brokers[cluster.controller].controller.state_machine
+    cluster.block_link(leader, preferred)
+    assert not await write(cluster, leader)
+    async with trio.open_nursery() as nursery:
+        if change == "election":
+            nursery.start_soon(state_machine.elect, [KEY])
+        else:
+            nursery.start_soon(state_machine.reassign, {KEY: (preferred,)})
+        await trio.sleep(MAX_STALL_MS / 1000 + 1.5)
+        with trio.fail_after(6):
+            for _ in range(50):
+                assert not await write(cluster, leader)
+                await trio.sleep(0.1)
+
+    cluster.heal()
+    if change == "election":
+        await cluster.wait_until(
+            lambda: cluster.brokers[leader].replicas.partition(*KEY).high_watermark == 51
+        )
+        assert await elect(cluster) is None
+    await cluster.wait_until(lambda: leader_of(cluster) == preferred)
+    await trio.sleep(1)
+    assert await cluster.consume("t") == [b"v"] * 51
+
+
+@on_cluster(SETTINGS, delay_s=0.001)
+async def test_waiting_write_succeeds_when_the_yield_has_expired(cluster):
+    """The write is never committed, and no later write ends the yield."""
+    leader, preferred = await with_other_preferred_leader(cluster)
+    partition = cluster.brokers[leader].replicas.partition(*KEY)
+    cluster.block_link(leader, preferred)
+    partition.yield_leadership(partition.leader_epoch)
+    await trio.sleep(REJECTION_MS / 1000)
+    assert not await write(cluster, leader)
+    assert partition.high_watermark == 0
 
 
 @pytest.mark.parametrize("change", ["election", "reassignment"])
