@@ -18,8 +18,9 @@ Invariants:
 2. A record is committed when it is below the high watermark. The high watermark of an only replica is its log end offset.
    With followers, in_sync_replicas.py derives it from their fetches, and it stands still below `min.insync.replicas`.
    While a flush is *required*, the leader's own copy counts only as far as it is flushed. By default, that is while the
-   ISR is the leader alone, so a committed record is on a second broker or on the disk. An explicit `flush.messages`
-   replaces this rule, and requires a flush when that many records are unflushed. The flush begins at once (log_flusher.py).
+   ISR is the leader alone, so a committed record is on a second broker or on the disk. A replica that a reassignment
+   will leave alone flushes too, as a follower before each fetch. An explicit `flush.messages` replaces these rules, and
+   requires a flush when that many records are unflushed. The flush begins at once (log_flusher.py).
 3. A produce request with `acks=all` is acknowledged only when its records are committed. The same holds for `acks=1` while
    the leader is in doubt or yields, because another leader may be overwriting these offsets. Otherwise `acks=1` waits only
    for a flush that an explicit `flush.messages` requires.
@@ -102,7 +103,7 @@ class Partition:
     __slots__ = (  # noqa: RUF023 - in the order of the constructor
         "__weakref__", "topic", "topic_id", "index", "is_internal", "log", "closed", "is_offline",
         "role", "is_leader", "in_doubt", "leader", "leader_epoch", "replicas", "isr", "followers", "high_watermark",
-        "epoch_start_offset", "_uncommitted_bytes", "adding", "_yielding", "_acknowledged_end",
+        "epoch_start_offset", "_uncommitted_bytes", "adding", "_removing", "_yielding", "_acknowledged_end",
         "settings", "flush_messages", "_flush_threshold", "is_leader_throttled", "is_follower_throttled",
         "min_isr", "is_under_min_isr", "_logged_isr",
         "waiters", "faults", "flush_status", "broker_id", "clock", "_threads", "options", "_rejected_batches",
@@ -135,6 +136,7 @@ class Partition:
         self.leader_epoch = NO_EPOCH
         self.replicas: tuple[int, ...] = ()
         self.adding: tuple[int, ...] = ()  # The replicas that a reassignment is adding.
+        self._removing: tuple[int, ...] = ()
         self.isr: tuple[int, ...] = ()
         self.followers: LeaderState | None = None  # Set for a LEADER or SUSPENDED replica that has followers.
         self.high_watermark = log.log_start_offset
@@ -283,9 +285,10 @@ class Partition:
         self.followers = None
 
     def _set_assignment(self, image: PartitionImage) -> None:
-        # Only a new leader epoch ends a reassignment. UpdateMetadata and AlterPartition omit the added replicas.
-        if image.adding or image.leader_epoch > self.leader_epoch:
+        # Only a new leader epoch ends a reassignment. UpdateMetadata and AlterPartition omit both lists.
+        if image.adding or image.removing or image.leader_epoch > self.leader_epoch:
             self.adding = image.adding
+            self._removing = image.removing
         if self._yielding is not None and image.leader_epoch > self._yielding.leader_epoch:
             self._yielding = None
         self.leader = image.leader
@@ -580,7 +583,9 @@ class Partition:
         """Apply invariant 2 to the current settings and ISR, and begin a flush that they require."""
         configured = self.settings.flush_messages
         self.flush_messages = 0 if configured is None or configured == NEVER else configured
-        is_alone = self.isr == (self.broker_id,)
+        # The end of a reassignment deletes the other replicas, so the one that remains must have flushed its copy by then.
+        remaining = tuple(each for each in self.replicas if each not in self._removing)
+        is_alone = (self.broker_id,) in (self.isr, remaining)
         if configured is None and is_alone and not self.options.is_temporary:
             self._flush_threshold = 1
         else:

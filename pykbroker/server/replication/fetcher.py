@@ -24,7 +24,7 @@ Invariants:
 3. A response is applied to a partition only in the leader epoch of its request. The log may have been truncated since, so
    data for a former epoch, or for a removed partition, is dropped.
 4. A partition with disk work is BUSY, and so left out of the requests, while the others continue. A request therefore
-   reports only what is on the disk wherever `flush.messages` or a truncation requires that
+   reports only what is on the disk wherever `Partition.is_flush_due` requires that
    (core/controller/log_choice.py). For the same reason it reports the durable log start offset.
 5. A request that was cancelled or has failed is followed by a full one, because the leader may or may not have processed
    it.
