@@ -1,4 +1,4 @@
-"""Time `produce`, `consume`, `export` and `import` beside kcat, on JSON records of 100 B in six partitions.
+"""Time the commands that move records, and kcat, on JSON records of 100 B in six partitions.
 
 python bench/export.py                                           # this checkout, and kcat if it is installed
 python bench/export.py --baseline OLD_VENV/bin/pykbroker         # also another version
@@ -26,7 +26,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 FORMATS = ("jsonl", "parquet", "segments")
-WORKLOADS = ("produce", "consume", *FORMATS)
+WORKLOADS = ("produce", "consume", *FORMATS, "backup")
 PARTITIONS = 6
 VALUE_BYTES = 100
 OURS = [sys.executable, "-m", "pykbroker"]
@@ -89,6 +89,8 @@ class Workloads:
             return {"produce": self._produce(program)}
         if workload == "consume":
             return {"consume --stop-at-end": self._consume(program)}
+        if workload == "backup":
+            return self._back_up_and_restore() if program == OURS else {}
         return {} if program == KCAT else self._export_and_import(workload, program)
 
     def _produce(self, program: list[str]) -> Timing:
@@ -117,12 +119,19 @@ class Workloads:
             imported = timed(self._command(program, "import", path, "--topic", topic))
         return {f"export {file_format}": exported, f"import {file_format}": imported}
 
+    def _back_up_and_restore(self) -> dict[str, Timing]:
+        with tempfile.TemporaryDirectory(dir=self._folder) as folder, self._new_topic(creates=False) as topic:
+            saved = timed(self._command(OURS, "backup", folder))
+            restored = timed(self._command(OURS, "restore", folder, "--topic", "orders", "--as", topic))
+        return {"backup": saved, "restore": restored}
+
     @contextmanager
-    def _new_topic(self) -> Iterator[str]:
-        """Yield an empty topic, and check afterwards that it has all records."""
+    def _new_topic(self, creates: bool = True) -> Iterator[str]:
+        """Yield the name of an empty or a missing topic, and check afterwards that it has all records."""
         self._copies += 1
         topic = f"copy-{self._copies}"
-        self._admin("topic", "create", topic, "--partitions", str(PARTITIONS))
+        if creates:
+            self._admin("topic", "create", topic, "--partitions", str(PARTITIONS))
         yield topic
         (described,) = json.loads(self._admin("topic", "describe", topic, "--output", "json"))
         assert sum(each["end_offset"] for each in described["partitions"]) == self._count

@@ -1,8 +1,10 @@
-"""Measure what a consumer's idle partitions cost: it is assigned all partitions of a topic, and only one gets records."""
+"""Send one record at a time to a consumer, and measure its latency, or what the consumer's idle partitions cost."""
 
 from __future__ import annotations
 
+import time
 from contextlib import closing
+from statistics import median
 
 from clients import TIMEOUT_S, Figures, client_config, fresh_topic
 from confluent_kafka import Consumer, Producer, TopicPartition
@@ -35,3 +37,24 @@ def one_active_partition(target: Target, partitions: int, count: int) -> Figures
         meter = CpuMeter(*target.pids)
         transfer(count)
         return {"cpu_us": meter.us_per(count)}
+
+
+def end_to_end(target: Target, count: int) -> Figures:
+    """Return the median time in ms from producing a record with acks=1 until a consumer has it."""
+    config = client_config(target)
+    with (
+        fresh_topic(target) as topic,
+        closing(Consumer({**config, "group.id": topic, "enable.auto.commit": False})) as consumer,
+    ):
+        consumer.assign([TopicPartition(topic, 0, 0)])
+        producer = Producer({**config, "linger.ms": 0, "acks": 1})
+        times_ms = []
+        for _ in range(WARM_UP_RECORDS + count):
+            begin = time.perf_counter()
+            producer.produce(topic, b"x" * 100, partition=0)
+            message = consumer.poll(TIMEOUT_S)
+            times_ms.append((time.perf_counter() - begin) * 1e3)
+            assert message is not None, "a record was not consumed"
+            assert message.error() is None, message.error()
+            assert not producer.flush(TIMEOUT_S), "a record was not acknowledged"
+        return {"p50": median(times_ms[WARM_UP_RECORDS:])}

@@ -2,6 +2,8 @@
 
 "pykbroker" and "kafka" are configured as in production, with an authorizer, metrics and default quotas. "bare" has none.
 A name that is an absolute path is the executable of another pykbroker installation, which is configured like "pykbroker".
+
+No broker flushes unless it is *durable*. This checkout then has its defaults, and the others flush every record.
 """
 
 from __future__ import annotations
@@ -14,6 +16,7 @@ from dataclasses import dataclass
 
 from attacks import Client
 
+from pykbroker.config.topic_settings import NEVER
 from pykbroker_conformance.brokers.kfake_process import Kfake
 from pykbroker_conformance.brokers.tansu import Tansu
 from pykbroker_conformance.harness.process import BrokerProcess, PykbrokerProcess, free_port
@@ -26,6 +29,7 @@ AUTHORIZER = {
 }
 QUOTAS = "producer_byte_rate", "consumer_byte_rate"
 NEVER_REACHED = 1e12
+FLUSH_SETTING = "log.flush.interval.messages"
 
 
 @dataclass
@@ -88,11 +92,21 @@ def find_executable(name: str) -> str:
     return os.path.abspath(path)
 
 
+def flush_settings(name: str, is_durable: bool) -> dict[str, str]:
+    if not is_durable:
+        return {FLUSH_SETTING: str(NEVER)}
+    return {FLUSH_SETTING: "1"} if name == "kafka" or os.path.isabs(name) else {}
+
+
 def make(
-    name: str, fast: bool = True, protocols: tuple[str, ...] = (), settings: dict[str, str] | None = None
+    name: str,
+    fast: bool = True,
+    protocols: tuple[str, ...] = (),
+    settings: dict[str, str] | None = None,
+    is_durable: bool = False,
 ) -> BrokerProcess:
     """Create a broker without starting it. `fast` enables the JVM's full JIT, and `protocols` adds listeners."""
-    settings = settings or {}
+    settings = flush_settings(name, is_durable) | (settings or {})
     production = AUTHORIZER | {"pykbroker.metrics.listen": f"127.0.0.1:{free_port()}"}
     if name == "pykbroker":
         return PykbrokerProcess(settings=production | settings, protocols=protocols)
@@ -115,8 +129,8 @@ def set_quota(bootstrap: str, key: str, is_on: bool = True) -> None:
     assert not result.error_code, result
 
 
-def start_target(name: str, with_tls: bool = False) -> Target:
-    process = make(name, protocols=("SSL",) if with_tls else ())
+def start_target(name: str, with_tls: bool = False, is_durable: bool = False) -> Target:
+    process = make(name, protocols=("SSL",) if with_tls else (), is_durable=is_durable)
     process.start()
     if name in ("pykbroker", "kafka") or os.path.isabs(name):
         for key in QUOTAS:

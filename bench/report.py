@@ -45,6 +45,7 @@ BROKER_ROWS = [
     Row("transactions of 1", "rate", "one-record transactions/s", True),
     Row("latency", "p50", "one record with `acks=all`, median ms", False),
     Row("latency", "p99", "one record with `acks=all`, 99th percentile ms", False),
+    Row("end to end", "p50", "one record with `acks=1`, until it is consumed, median ms", False),
     Row("produce 100 B, franz-go", "cpu_us", "CPU time per produced record of 100 B, us", False),
     Row("consume 100 B, franz-go", "cpu_us", "CPU time per consumed record of 100 B, us", False),
     Row("service", "cpu_us", "CPU time per record of the service workload, us", False),
@@ -84,6 +85,14 @@ def broker_table(is_trial: bool) -> str:
         scale = 0.001 if is_trial else 0.5
         run.measure_all(targets, results, set(run.KINDS), scale, rounds, rounds, BROKER_ROWS)
     return render_medians(results, BROKER_ROWS, COMPARED, with_ratio=True)
+
+
+def durable_table(is_trial: bool) -> str:
+    rounds = 1 if is_trial else 5
+    results = run.measure_durable(
+        ["pykbroker", "kafka"], set(run.KINDS), 0.001 if is_trial else 1.0, rounds, rounds
+    )
+    return render_medians(results, run.DURABLE_ROWS, COMPARED, with_ratio=True)
 
 
 def replicas_table(is_trial: bool) -> str:
@@ -152,6 +161,7 @@ def testing_table(is_trial: bool) -> str:
 
 
 TABLES = {
+    "durable": durable_table,
     "broker": broker_table,
     "replicas": replicas_table,
     "failover": failover_table,
@@ -174,10 +184,13 @@ def describe_machine() -> str:
     return f"The machine has {os.cpu_count()} cores of {processor}, and Python {platform.python_version()}."
 
 
+def table_of(page: str, name: str) -> str:
+    return page.partition(f"<!-- table {name} -->")[2].partition("<!-- end -->")[0].strip()
+
+
 def readme_table(page: str) -> str:
     """Return the README's excerpt of the page's broker table: README_ROWS, and the row with the worst ratio."""
-    table = page.partition("<!-- table broker -->")[2].partition("<!-- end -->")[0]
-    heading, separator, *lines, _, note = table.strip().splitlines()
+    heading, separator, *lines, _, note = table_of(page, "broker").splitlines()
     line_of = dict(zip(BROKER_ROWS, lines, strict=True))
 
     def advantage(row: Row) -> float:
@@ -193,6 +206,7 @@ def readme_table(page: str) -> str:
 def write_pages(page: str) -> None:
     PAGE.write_text(page, encoding="utf-8")
     readme = README.read_text(encoding="utf-8")
+    readme = replace_table(readme, "durable", table_of(page, "durable"))
     README.write_text(replace_table(readme, "broker", readme_table(page)), encoding="utf-8")
 
 

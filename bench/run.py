@@ -5,6 +5,7 @@
     python bench/run.py --baseline EXECUTABLE        as in production, with another installed pykbroker
     python bench/run.py --scale 0.1 --reps 1         a quick run
     python bench/run.py --only produce,start         selected measurements
+    python bench/run.py --kafka --only durable       only the second table, in which the brokers flush
 
 bench/README.md describes the method.
 """
@@ -16,6 +17,7 @@ import json
 import shutil
 import sys
 from collections.abc import Callable
+from contextlib import ExitStack
 from functools import partial
 from statistics import median
 
@@ -25,7 +27,7 @@ import python_build
 import start
 from clients import Figures, one_message, produce_and_consume, transactions
 from fairness import in_order_of_round
-from idle_consumer import PARTITION_COUNTS, one_active_partition
+from idle_consumer import PARTITION_COUNTS, end_to_end, one_active_partition
 from peers import Target
 from services import DURATION_S, WORKLOADS, run_workload
 from small_requests import connects, many_connections, metadata, pipelined, produce_one
@@ -35,7 +37,7 @@ from throughput import throughput
 from pykbroker_conformance.harness.fetched import Unavailable
 from wire.records.parsing import IS_COMPILED
 
-KINDS = ("throughput", "produce", "latency", "transactions", "small", "services", "idle", "start")
+KINDS = ("throughput", "produce", "latency", "transactions", "small", "services", "idle", "start", "durable")
 SIZES = (("100 B", 3_000_000, 100), ("1 KiB", 800_000, 1024))
 FRANZ_GO_SIZES = (("100 B, franz-go", 6_000_000, 100), ("1 KiB, franz-go", 800_000, 1024))
 WARM_UP_ROUNDS = 2  # For the JIT, the page cache and lazy imports.
@@ -54,6 +56,7 @@ ROWS = [
     Row("latency", "p50", "one message acks=all: p50 ms", False, 2),
     Row("latency", "p99", "one message acks=all: p99 ms", False, 2),
     Row("latency", "cpu_us", "one message acks=all: broker CPU us", False, 0),
+    Row("end to end", "p50", "one message acks=1, until it is consumed: p50 ms", False, 2),
     *(
         row
         for what in ("transactions of 1", "transactions of 750", NON_TRANSACTIONAL)
@@ -87,6 +90,19 @@ ROWS = [
     Row("start", "mb", "idle memory: MB", False, 1),
     Row("start", "stop_ms", "SIGTERM to exit: ms", False, 0),
 ]
+DURABLE_ROWS = [
+    Row("latency", "p50", "one record at a time with `acks=all`, median ms", False, 2),
+    Row("end to end", "p50", "one record with `acks=1`, until it is consumed, median ms", False, 2),
+    Row(
+        "Produce 64 in flight", "rate", "one-record Produce, 64 in flight on one connection, requests/s", True
+    ),
+    Row("Produce 50 connections", "rate", "one-record Produce from 50 connections, requests/s", True),
+    Row("produce 100 B, franz-go", "rate", "produce 100 B with franz-go, records/s", True),
+    Row("produce 1 KiB, franz-go", "rate", "produce 1 KiB with franz-go, records/s", True),
+    Row("transactions of 1", "rate", "transactions of one record, records/s", True),
+    Row("transactions of 750", "rate", "transactions of 750 records, records/s", True),
+]
+DURABLE_SCALE = 0.25  # Every write takes a flush, and one of Kafka's connections gets no more.
 
 
 def measures(
@@ -114,6 +130,8 @@ def measures(
     if "latency" in kinds:
         work: Callable[[Target], Figures] = partial(one_message, count=max(100, int(2000 * scale)))
         selected.append(("latency", partial(single, "latency", work)))
+        work = partial(end_to_end, count=max(100, int(2000 * scale)))
+        selected.append(("end to end", partial(single, "end to end", work)))
     if "transactions" in kinds:
         for name, count, size in (
             ("transactions of 1", 1000, 1),
@@ -147,9 +165,9 @@ def measures(
     return selected
 
 
-def is_settled(results: Results, name: str) -> bool:
+def is_settled(results: Results, name: str, rows: list[Row] = ROWS) -> bool:
     """Return whether a measurement needs no more rounds. p99 is ignored, because it never stabilizes."""
-    return all(results.is_settled(row) for row in ROWS if row.measure.endswith(name) and row.key != "p99")
+    return all(results.is_settled(row) for row in rows if row.measure.endswith(name) and row.key != "p99")
 
 
 def measure_all(
@@ -169,7 +187,7 @@ def measure_all(
         for name, work in measures(kinds, scale, wait_until_idle):
             if not any(row.measure.endswith(name) for row in rows):
                 continue
-            if round_number >= reps and is_settled(results, name):
+            if round_number >= reps and is_settled(results, name, rows):
                 continue
             for target in in_order_of_round(targets, round_number):
                 if round_number < -WARM_UP_ROUNDS and target.name != "kafka":
@@ -184,6 +202,19 @@ def measure_all(
                 if not warm_up:
                     for measure, values in figures.items():
                         results.add(measure, target.name, values)
+
+
+def measure_durable(names: list[str], kinds: set[str], scale: float, reps: int, most_reps: int) -> Results:
+    """Measure DURABLE_ROWS on brokers that flush each record before they acknowledge it."""
+    results = Results(names)
+    with ExitStack() as stack:
+        targets = []
+        for name in names:
+            target = peers.start_target(name, is_durable=True)
+            stack.callback(target.process.close)
+            targets.append(target)
+        measure_all(targets, results, kinds, scale * DURABLE_SCALE, reps, most_reps, DURABLE_ROWS)
+    return results
 
 
 def measure_starts(names: list[str], results: Results, reps: int, most_reps: int) -> None:
@@ -250,11 +281,14 @@ def print_cpu_ratio(results: Results, baseline: str) -> None:
 
 def main() -> int:
     arguments = parse()
-    kinds = set(arguments.only.split(","))
-    if "throughput" in kinds and shutil.which("go") is None:
+    measurable = set(KINDS)
+    if shutil.which("go") is None:
         print("Skipping the throughput with franz-go, because Go is not installed.", file=sys.stderr)
-        kinds.remove("throughput")
+        measurable.remove("throughput")
+    kinds = set(arguments.only.split(",")) & measurable
     names = chosen_brokers(arguments)
+    durable_names = [name for name in names if name in ("pykbroker", "kafka", arguments.baseline)]
+    durable = Results(durable_names)
     targets: list[Target] = []
     busy_before, all_before = procfs.machine_busy_s()
     try:
@@ -267,7 +301,11 @@ def main() -> int:
                 max(3, arguments.reps),
                 arguments.most_reps,
             )
-        if kinds - {"start"}:
+        if "durable" in kinds and durable_names:
+            durable = measure_durable(
+                durable_names, measurable, arguments.scale, arguments.reps, arguments.most_reps
+            )
+        if kinds - {"start", "durable"}:
             targets += [peers.start_target(name, arguments.tls) for name in names]
             measure_all(
                 targets + external, results, kinds, arguments.scale, arguments.reps, arguments.most_reps
@@ -281,17 +319,21 @@ def main() -> int:
                 target.process.close()
     busy_after, all_after = procfs.machine_busy_s()
     busy = (busy_after - busy_before) / (all_after - all_before)
-    print(render(results, ROWS))
+    if kinds - {"durable"}:
+        print(f"No broker flushes:\n\n{render(results, ROWS)}")
     if arguments.baseline:
         print_cpu_ratio(results, arguments.baseline)
+    if durable.figures or durable.errors:
+        print(f"\nEvery broker flushes, which is pykbroker's default:\n\n{render(durable, DURABLE_ROWS)}")
     print(f"\n{python_build.describe()}")
     print(f"pykbroker is {'compiled' if IS_COMPILED else 'plain Python'}, as `pykbroker version` reports.")
     print(f"Scale {arguments.scale}; the machine was {busy:.0%} busy, including this run. ", end="")
     print("For ratios marked (less), lower is better.")
     if arguments.json:
         with open(arguments.json, "w") as file:
-            json.dump({" / ".join(key): value for key, value in results.figures.items()}, file, indent=1)
-    return 1 if results.errors else 0
+            figures = results.figures | {("durable", *key): value for key, value in durable.figures.items()}
+            json.dump({" / ".join(key): value for key, value in figures.items()}, file, indent=1)
+    return 1 if results.errors or durable.errors else 0
 
 
 if __name__ == "__main__":
