@@ -32,7 +32,7 @@ const aclRow = (row) =>
   h(
     "tr",
     null,
-    nameCell(row.principal),
+    nameCell(row.principal, null, row.host !== "*" && h("small", { class: "narrow" }, `from ${row.host}`)),
     cell("fit", h("span", { class: row.rule === "deny" ? "bad" : "good" }, row.rule), ` ${row.operation}`),
     nameCell(row.name, null, h("small", null, row.match === "prefix" ? `${row.resource} prefix` : row.resource)),
     cell("wide fit", row.host === "*" ? "any" : row.host),

@@ -13,11 +13,11 @@ export class ApiError extends Error {
   }
 }
 
-/** Move the access token from the address bar, where others could read it, into this tab's storage. */
+/** Move the access token from the address bar, where others could read it, into the storage that all tabs share. */
 export function storeToken() {
   const match = /^#token=(\w+)$/.exec(location.hash);
   if (!match) return;
-  sessionStorage.setItem("token", match[1]);
+  localStorage.setItem("token", match[1]);
   history.replaceState(null, "", "#/topics");
 }
 
@@ -35,7 +35,7 @@ export function apiPost(name, values) {
 
 async function request(url, options) {
   const headers = { ...options.headers };
-  const token = sessionStorage.getItem("token");
+  const token = localStorage.getItem("token");
   if (token) headers.Authorization = `Bearer ${token}`;
   const timeout = AbortSignal.timeout(REQUEST_TIMEOUT_MS);
   const signal = options.signal ? anySignal(options.signal, timeout) : timeout;

@@ -5,7 +5,7 @@ import { count } from "./format.js";
 import { currentRoute, routeUrl, setQuery } from "./router.js";
 
 const DEBOUNCE_MS = 250;
-let debounceTimer = 0;
+let typed = null; // What the user has typed into a query field, until it is in the route.
 
 /** Create a table from columns, each [title, class], and row elements. */
 export function table(columns, rows, attributes = {}) {
@@ -37,23 +37,48 @@ export function nameCell(name, href, ...below) {
   return cell("name", h(href ? "a" : "span", attributes, name ? parts : "(empty name)"), ...below);
 }
 
-/** A search field that updates the URL when the user stops typing. */
-export function searchField(label, debounceMs = DEBOUNCE_MS) {
-  const oninput = (event) => {
-    clearTimeout(debounceTimer);
-    const search = event.target.value;
-    debounceTimer = setTimeout(() => setQuery({ search, from: "" }), debounceMs);
+const currentPath = () => routeUrl(currentRoute().path);
+
+/** Put the text of the query field that is being edited into the route, unless the user has left its page. */
+export function applyTyped() {
+  if (typed === null) return;
+  const { path, name, text, timer } = typed;
+  typed = null;
+  clearTimeout(timer);
+  if (path === currentPath()) setQuery({ [name]: text, from: "" });
+}
+
+/** A field for one value of the route. The route follows it after a pause, on Enter, and when it loses the focus. */
+export function queryField(name, attributes, debounceMs) {
+  const path = currentPath();
+  const oninput = ({ target }) => {
+    clearTimeout(typed?.timer);
+    typed = { path, name, text: target.value, timer: setTimeout(applyTyped, debounceMs) };
+  };
+  const onkeydown = (event) => {
+    if (event.key === "Escape") {
+      event.target.value = "";
+      oninput(event);
+    }
+    if (event.key === "Escape" || event.key === "Enter") applyTyped();
   };
   return h("input", {
-    type: "search",
-    class: "search",
-    placeholder: label,
-    "aria-label": label,
-    value: currentRoute().values.search ?? "",
+    ...attributes,
+    name,
+    "data-key": `${path} ${name}`, // Another page gets a new field, and not this one with its text.
+    value: currentRoute().values[name] ?? "",
     oninput,
+    onkeydown,
+    onblur: applyTyped,
     spellcheck: "false",
     autocomplete: "off",
+    autocapitalize: "off",
   });
+}
+
+export function searchField(label, debounceMs = DEBOUNCE_MS) {
+  const attributes = { type: "search", class: "search", placeholder: label, "aria-label": label };
+  return queryField("search", attributes, debounceMs);
 }
 
 /** Paging links for `length` rows that start at index `from`, out of `total`. */

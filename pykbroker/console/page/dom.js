@@ -16,7 +16,8 @@ export function h(tag, attributes, ...children) {
   const kept = children
     .flat(Infinity)
     .filter((child) => child !== null && child !== undefined && child !== false);
-  element.append(...kept.map((child) => (child instanceof Node ? child : String(child))));
+  // One call with all children would exceed the browser's limit for arguments.
+  for (const child of kept) element.append(child instanceof Node ? child : String(child));
   return element;
 }
 

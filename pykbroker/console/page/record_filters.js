@@ -1,6 +1,6 @@
 // The controls above the list of records. Their values are in the route, and are the parameters of the API.
 
-import { searchField } from "./components.js";
+import { applyTyped, queryField, searchField } from "./components.js";
 import { h } from "./dom.js";
 import { downloadRecords } from "./download.js";
 import { day, time } from "./format.js";
@@ -27,18 +27,11 @@ export function filters(topic, values) {
   );
   if (values.partition) numbers.add(values.partition);
   const isOldest = values.order === "oldest";
-  const input = (name, placeholder, title) =>
-    h("input", {
-      name,
-      placeholder,
-      title,
-      value: values[name] ?? "",
-      spellcheck: "false",
-      autocomplete: "off",
-      autocapitalize: "off",
-      onchange: (event) => setQuery({ [name]: event.target.value.trim() }),
-    });
-  const download = () => downloadRecords({ ...currentRoute().values, topic: topic.name });
+  const input = (name, placeholder, title) => queryField(name, { placeholder, title }, SEARCH_DEBOUNCE_MS);
+  const download = () => {
+    applyTyped();
+    downloadRecords({ ...currentRoute().values, topic: topic.name });
+  };
   const byContent = h(
     "div",
     { class: "filters" },

@@ -159,7 +159,7 @@ function drawNavigation() {
     cluster && [
       cluster.further.length > 0 && brokerSelector(),
       h("span", null, cluster.address),
-      h("small", null, cluster.may_write ? "read-write" : "read-only"),
+      h("small", null, cluster.may_write ? "read-write" : "read-only without --write"),
     ],
   );
 }

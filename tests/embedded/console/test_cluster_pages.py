@@ -89,7 +89,7 @@ def test_schema_page_shows_versions_and_their_diff(console: Page, kafka: Broker)
 def test_acls_and_users_are_listed(console: Page, kafka: Broker, run_plain: Run) -> None:
     with Cluster.bootstrap(kafka.bootstrap_servers, None) as cluster:
         pattern = ResourcePattern(ResourceType.TOPIC, "shop-", PREFIXED)
-        create_acls(cluster, [Acl(pattern, AclEntry(f"User:{MARKUP}", "*", ALL, DENY))])
+        create_acls(cluster, [Acl(pattern, AclEntry(f"User:{MARKUP}", "192.0.2.7", ALL, DENY))])
     user = (
         "--entity-type",
         "users",
@@ -103,6 +103,7 @@ def test_acls_and_users_are_listed(console: Page, kafka: Broker, run_plain: Run)
     )
     text = show(console, "#/access", "deny all")
     assert "topic prefix" in text
+    assert "from 192.0.2.7" in text
     assert "User:<img" in text
     assert "alice" in show(console, "#/access/users", "SCRAM-SHA-512")
     show(console, "#/access?search=nobody", "Nothing matches")

@@ -26,6 +26,10 @@ from tests.support.waiting import eventually
 MARKUP = "<img src=x onerror=document.title='owned'>"
 LONG = 2**53 + 1  # JavaScript rounds this to 2**53.
 PHONE = 390, 800
+TYPE_SEARCH = (
+    "document.querySelector('.search').focus(), document.activeElement.value = 'b',"
+    " document.activeElement.dispatchEvent(new Event('input'))"
+)
 STATUS = {"type": "enum", "name": "Status", "symbols": ["PAID", "REFUNDED"]}
 FIELDS = [
     {"name": "id", "type": "long"},
@@ -254,6 +258,50 @@ def test_download_reports_what_it_could_not_read(
     assert [line["offset"] for line in saved_records(page, tmp_path / "t-partial.jsonl")] == [1]
     for text in ("offset 0: too large", "1 more partition", "1 record could not be decoded"):
         wait_for_text(page, "dialog", text)
+
+
+def test_download_uses_a_search_that_was_just_typed(page: Page, broker: Broker, tmp_path: Path) -> None:
+    broker.produce("t", "a", "b")
+    show(page)
+    page.run(f"{TYPE_SEARCH}, document.querySelector('.download').click()")
+    assert [line["value"] for line in saved_records(page, tmp_path / "t.jsonl")] == ["b"]
+
+
+def test_escape_clears_the_search(page: Page, broker: Broker) -> None:
+    broker.produce("t", "a", "b")
+    show(page, "search=b")
+    wait_for_texts(page, "td.value", "b")
+    page.press("/", "/")
+    page.press("Escape")
+    wait_for_texts(page, "td.value", "b", "a")
+    assert page.run("document.querySelector('.search').value") == ""
+
+
+def test_typed_search_stays_on_its_page(page: Page, broker: Broker) -> None:
+    broker.produce("t", "a")
+    show(page)
+    page.run(f"{TYPE_SEARCH}, location.hash = '#/topics'")
+    wait_for_texts(page, "tbody a", *sorted(name for name in broker.topics if not name.startswith("__")))
+    page.run("import('./components.js').then(({ applyTyped }) => applyTyped())")  # as the timer does
+    assert page.run("[location.hash, document.querySelector('.search').value]") == ["#/topics", ""]
+
+
+def test_field_filter_applies_without_enter(page: Page, broker: Broker) -> None:
+    broker.produce("t", '{"id": 1}', '{"id": 2}')
+    show(page, "field=id")
+    page.run("document.querySelector('[name=equals]').focus()")
+    page.type("1")
+    wait_for_texts(page, "td.value", '{"id": 1}')
+
+
+def test_another_tab_has_the_token(page: Page, broker: Broker) -> None:
+    broker.produce("t", "a")
+    page.run("sessionStorage.clear(), location.assign('/?again#/topics/t')")  # A new tab has its own.
+    wait_for_texts(page, "td.value", "a")
+
+
+def test_read_only_label_names_the_option(page: Page) -> None:
+    wait_for_text(page, "#cluster", "--write")
 
 
 def test_download_without_matches_saves_no_file(page: Page, broker: Broker) -> None:
