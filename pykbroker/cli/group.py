@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pykbroker.cli.client_options import CLUSTER, OUTPUT, YES, Cluster, confirm
 from pykbroker.cli.command_tree import command_group
-from pykbroker.cli.lag import warn_about_lost_records
+from pykbroker.cli.lag import warn_about_lost_records, warn_about_unknown_ages, with_readable_age
 from pykbroker.cli.options import argument, flag, option
 from pykbroker.cli.tables import print_json, print_line, print_rows
 from pykbroker.client.errors import broker_error, print_notice
@@ -15,7 +15,8 @@ from pykbroker.client.group_descriptions import (
     require_inactive,
 )
 from pykbroker.client.group_documents import group_document, progress_row
-from pykbroker.client.group_offsets import describe_lag, set_offsets
+from pykbroker.client.group_offsets import describe_lags, set_offsets
+from pykbroker.client.lag_age import with_ages
 from pykbroker.client.offset_reset import plan_reset
 from pykbroker.client.offset_target import parse_target
 from pykbroker.text.words import pluralize
@@ -50,11 +51,13 @@ def list_groups(output: str = OUTPUT, cluster: Cluster = CLUSTER) -> None:
 def describe(
     names: tuple[str, ...] = argument("NAME..."), output: str = OUTPUT, cluster: Cluster = CLUSTER
 ) -> None:
-    """Show a group's members, committed offsets and lag."""
+    """Show a group's members, committed offsets, lag, and the age of its oldest unread records."""
     documents = []
     for name in names:
         description = describe_group(cluster, name)
-        rows = [progress_row(each) for each in describe_lag(cluster, description)]
+        partitions = with_ages(cluster, describe_lags(cluster, [description]))[name]
+        warn_about_unknown_ages(partitions)
+        rows = [progress_row(each) for each in partitions]
         if output == "json":
             documents.append(group_document(description, rows))
             continue
@@ -63,7 +66,7 @@ def describe(
         print_line(
             f"{name}  ({description.state.lower()}, {members}{assignor}, coordinator {description.coordinator})"
         )
-        print_rows(rows, output, indent="  ")
+        print_rows([with_readable_age(row) for row in rows], output, indent="  ")
         warn_about_lost_records(name, [row["lag"] for row in rows])
         idle = [f"{each.client_id}@{each.host}" for each in description.members if not each.partitions]
         if idle:

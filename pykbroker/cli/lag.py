@@ -5,19 +5,22 @@ from __future__ import annotations
 import time
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
+from contextlib import suppress
 from typing import Any
 
 from pykbroker.cli.client_options import CLUSTER, OUTPUT, Cluster
 from pykbroker.cli.command_tree import command
-from pykbroker.cli.options import argument, flag
+from pykbroker.cli.options import argument, flag, option
 from pykbroker.cli.tables import print_line, print_rows
 from pykbroker.client.errors import BrokerUnavailable, CommandError, print_notice
 from pykbroker.client.group_descriptions import describe_group, find_groups, list_all_groups
 from pykbroker.client.group_offsets import PartitionLag, describe_lags, total_lag
 from pykbroker.client.group_requests import CONSUMING_TYPES, Group
+from pykbroker.client.lag_age import age_problem, oldest_age_ms, to_seconds, with_ages
 from pykbroker.processes.programs import quote_argument
 from pykbroker.text.terminal import escape_line
-from pykbroker.text.words import pluralize
+from pykbroker.text.times import AmbiguousTime, format_age, parse_age
+from pykbroker.text.words import join_first, pluralize
 
 REFRESH_INTERVAL_S = 1.0
 UNCOMMITTED_WARNING = (
@@ -25,29 +28,49 @@ UNCOMMITTED_WARNING = (
     " consumers have auto.offset.reset=latest. Kafka's tools omit {them}."
 )
 
+GroupLags = Sequence[tuple[Group, list[PartitionLag]]]
 
-@command("pykbroker lag", "pykbroker lag readers --output json", "pykbroker lag -f")
+
+@command(
+    "pykbroker lag",
+    "pykbroker lag readers --output json",
+    "pykbroker lag -f",
+    "pykbroker lag readers --max-age 5m",
+)
 def lag(
     groups: tuple[str, ...] = argument("[GROUP]..."),
     follow: bool = flag("Print the lag again whenever it changes, until Ctrl-C.", "--follow -f"),
+    max_age: str | None = option(
+        "AGE",
+        "Exit with 1 if an unread record is older than this, such as 90s or 5m, or if its age is unknown.",
+    ),
     output: str = OUTPUT,
     cluster: Cluster = CLUSTER,
 ) -> None:
     """Show the consumer lag of groups.
 
-    It prints the sum for each topic. `pykbroker group describe` shows each partition.
+    For each topic, it prints the number of unread records and the age of the oldest one. `pykbroker group describe`
+    shows each partition.
     """
+    if max_age is not None and follow:
+        raise CommandError("--max-age checks the lag once, so it cannot be used with --follow", exit_code=2)
+    max_age_ms = None if max_age is None else parse_max_age(max_age)
+
     previous = None
     last_error = ""
     while True:
         try:
             lags = fetch_lags(cluster, groups)
-            rows = [row for group, partitions in lags for row in lag_rows(group, partitions)]
+            # The rows have no ages yet, which would differ every second.
+            rows = lag_rows(lags)
             if rows != previous:
+                lags = add_ages(cluster, lags)
                 if previous is not None and output == "table":
                     print_line(f"\n{time.strftime('%H:%M:%S')}")
-                print_lags(lags, rows, output)
+                print_lags(lags, output)
                 report_unknown_lags(lags, is_fatal=not follow)
+                if max_age_ms is not None:
+                    require_max_age(lags, max_age_ms)
             previous, last_error = rows, ""
         except BrokerUnavailable as error:  # A broker may be restarting.
             if not follow or previous is None:
@@ -60,7 +83,32 @@ def lag(
         time.sleep(REFRESH_INTERVAL_S)
 
 
-def fetch_lags(cluster: Cluster, names: Sequence[str]) -> list[tuple[Group, list[PartitionLag]]]:
+def parse_max_age(text: str) -> int:
+    with suppress(AmbiguousTime):
+        if (age_ms := parse_age(text)) is not None:
+            return age_ms
+    raise CommandError(f"--max-age {text}: give a number with a unit, such as 90s, 5m, 2h or 1d", exit_code=2)
+
+
+def require_max_age(lags: GroupLags, max_age_ms: int) -> None:
+    """Raise CommandError unless the oldest unread record of each group is known to be young enough."""
+    late = []
+    for group, partitions in lags:
+        age_ms = oldest_age_ms(partitions)
+        if age_ms is None:
+            late.append(f"{group.name} (unknown)")
+        elif age_ms > max_age_ms:
+            late.append(f"{group.name} ({format_age(age_ms / 1000)})")
+    if late:
+        raise CommandError(f"the oldest unread record is not within --max-age for {join_first(late)}")
+
+
+def add_ages(cluster: Cluster, lags: GroupLags) -> GroupLags:
+    aged = with_ages(cluster, {group.name: partitions for group, partitions in lags})
+    return [(group, aged[group.name]) for group, _ in lags]
+
+
+def fetch_lags(cluster: Cluster, names: Sequence[str]) -> GroupLags:
     """Return the named groups, or all consuming groups, each with the lag of its partitions."""
     if names:
         groups = [describe_group(cluster, name) for name in dict.fromkeys(names)]
@@ -76,8 +124,8 @@ def fetch_lags(cluster: Cluster, names: Sequence[str]) -> list[tuple[Group, list
     return [(group, partitions[group.name]) for group in groups]
 
 
-def lag_rows(group: Group, partitions: Iterable[PartitionLag]) -> list[dict[str, Any]]:
-    """Return one table row for each topic."""
+def lag_rows(lags: GroupLags) -> list[dict[str, Any]]:
+    """Return one row for each group and topic."""
     return [
         {
             "group": group.name,
@@ -86,7 +134,9 @@ def lag_rows(group: Group, partitions: Iterable[PartitionLag]) -> list[dict[str,
             "partitions": len(of_topic),
             "lag": total_lag(each.lag for each in of_topic),
             "kafka_lag": total_lag(each.kafka_lag for each in of_topic),
+            "age_seconds": to_seconds(oldest_age_ms(of_topic)),
         }
+        for group, partitions in lags
         for topic, of_topic in by_topic(partitions).items()
     ]
 
@@ -98,13 +148,26 @@ def by_topic(partitions: Iterable[PartitionLag]) -> Mapping[str, list[PartitionL
     return grouped
 
 
-def print_lags(
-    lags: Sequence[tuple[Group, list[PartitionLag]]], rows: Sequence[dict[str, Any]], output: str
-) -> None:
+def with_readable_age(row: Mapping[str, Any]) -> dict[str, Any]:
+    """Return a row for a table, in which `age` replaces `age_seconds`."""
+    readable = {}
+    for name, value in row.items():
+        if name == "age_seconds":
+            readable["age"] = None if value is None else format_age(value)
+        else:
+            readable[name] = value
+    return readable
+
+
+def print_lags(lags: GroupLags, output: str) -> None:
     """Print the lags, with a column for Kafka's figure if it differs from ours."""
+    rows = lag_rows(lags)
     if all(row["lag"] == row["kafka_lag"] for row in rows):
         rows = [{name: value for name, value in row.items() if name != "kafka_lag"} for row in rows]
+    if output == "table":
+        rows = [with_readable_age(row) for row in rows]
     print_rows(rows, output)
+    warn_about_unknown_ages(each for _, partitions in lags for each in partitions if each.lag is not None)
     for group, partitions in lags:
         warn_about_lost_records(group.name, [each.lag for each in partitions])
         for topic, of_topic in by_topic(partitions).items():
@@ -119,7 +182,12 @@ def print_lags(
         print_notice("No group has committed offsets or assigned partitions.")
 
 
-def report_unknown_lags(lags: Sequence[tuple[Group, list[PartitionLag]]], is_fatal: bool) -> None:
+def warn_about_unknown_ages(partitions: Iterable[PartitionLag]) -> None:
+    if problem := age_problem(partitions):
+        print_notice(f"The age of some unread records is unknown: {problem}.")
+
+
+def report_unknown_lags(lags: GroupLags, is_fatal: bool) -> None:
     count = sum(each.lag is None for _, partitions in lags for each in partitions)
     if not count:
         return

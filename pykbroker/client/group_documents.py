@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
+from pykbroker.client.lag_age import to_seconds
+
 if TYPE_CHECKING:
     from pykbroker.client.group_offsets import PartitionLag
     from pykbroker.client.group_requests import Group
@@ -16,6 +18,7 @@ def progress_row(each: PartitionLag) -> dict[str, Any]:
         "committed": each.committed,
         "end": each.end,
         "lag": each.lag,
+        "age_seconds": to_seconds(each.age_ms),
         "consumer": ", ".join(f"{member.client_id}@{member.host}" for member in each.members) or None,
     }
 

@@ -50,6 +50,7 @@ class PartitionLag(NamedTuple):
         end: None if the partition has no leader.
         lag: The number of unconsumed records, or None if it is unknown. Without a commit, all records count. It is
             negative if the log ends before the committed offset, which means that records were lost.
+        age_ms: The age of the oldest unread record, or None if it is unknown. `with_ages` sets it, or else `age_problem`.
     """
 
     topic_partition: TopicPartition
@@ -58,6 +59,17 @@ class PartitionLag(NamedTuple):
     lag: int | None
     members: Sequence[GroupMember]
     leader_epoch: int | None = None
+    age_ms: int | None = None
+    age_problem: str | None = None
+
+    @property
+    def position(self) -> int | None:
+        """The offset from which the lag counts: the committed one, or else the log start offset."""
+        if self.committed is not None:
+            return self.committed
+        if self.end is None or self.lag is None:
+            return None
+        return self.end - self.lag
 
     @property
     def kafka_lag(self) -> int | None:
@@ -127,10 +139,13 @@ def describe_lag(cluster: Cluster, group: Group) -> list[PartitionLag]:
     return describe_lags(cluster, [group])[group.name]
 
 
-def describe_lags(cluster: Cluster, groups: Sequence[Group]) -> dict[str, list[PartitionLag]]:
+def describe_lags(
+    cluster: Cluster, groups: Sequence[Group], skip_errors: bool = False
+) -> dict[str, list[PartitionLag]]:
     """Return each group's position in all partitions of the topics that it has committed offsets for or is assigned.
 
-    For a share group, only its assigned and initialized partitions are included.
+    For a share group, only its assigned and initialized partitions are included. With `skip_errors`, the lag is unknown
+    where a leader returns an error, and no election is awaited.
     """
     commits: dict[str, dict[TopicPartition, CommittedOffset]] = {}
     for group in groups:
@@ -152,12 +167,15 @@ def describe_lags(cluster: Cluster, groups: Sequence[Group]) -> dict[str, list[P
     for name in consumers:
         for topic in {topic for topic, _ in group_partitions[name]} & topics.keys():
             group_partitions[name] |= {(topic, each.partition_index) for each in topics[topic].partitions}
-    ends = list_offsets(cluster, [*topics.values()], LATEST)
+    ends = list_offsets(cluster, [*topics.values()], LATEST, skip_errors=skip_errors)
     uncommitted_topics = {
         topic for name in consumers for topic, _ in group_partitions[name] - commits[name].keys()
     }
     starts = list_offsets(
-        cluster, [each for name, each in topics.items() if name in uncommitted_topics], EARLIEST
+        cluster,
+        [each for name, each in topics.items() if name in uncommitted_topics],
+        EARLIEST,
+        skip_errors=skip_errors,
     )
     return {
         name: [

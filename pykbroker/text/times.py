@@ -1,4 +1,4 @@
-"""Parsing of dates, relative times and Unix timestamps."""
+"""Parsing of dates, relative times and Unix timestamps, and the short form of an age."""
 
 from __future__ import annotations
 
@@ -44,10 +44,8 @@ def parse_time(text: str, now_ms: int, zone: tzinfo | None = None) -> int:
     text = " ".join(text.strip(" \t\r\n\"'").split())
     if text.lower() == "now":
         return now_ms
-    if span := RELATIVE_TIME.fullmatch(text):
-        if span[2] == "M":
-            raise AmbiguousTime(f"it could mean {span[1]} minutes or months; write {span[1]}min, or a date")
-        return now_ms - round(float(span[1]) * SECONDS_PER_UNIT[span[2][0].lower()] * 1000)
+    if (age_ms := parse_age(text)) is not None:
+        return now_ms - age_ms
     if re.fullmatch(r"\d{9,19}(\.\d+)?", text):
         found = epoch_to_ms(float(text) if "." in text else int(text))
         if found is not None:
@@ -59,6 +57,30 @@ def parse_time(text: str, now_ms: int, zone: tzinfo | None = None) -> int:
         raise
     except (ValueError, OverflowError, OSError):
         raise ValueError(f"not a time; give one such as {EXAMPLE}, or 1h ago") from None
+
+
+def parse_age(text: str) -> int | None:
+    """Return the milliseconds of an age such as `90s` or `1h ago`, or None for other text. Raise AmbiguousTime."""
+    span = RELATIVE_TIME.fullmatch(text)
+    if span is None:
+        return None
+    if span[2] == "M":
+        raise AmbiguousTime(f"it could mean {span[1]} minutes or months; write {span[1]}min, or a date")
+    return round(float(span[1]) * SECONDS_PER_UNIT[span[2][0].lower()] * 1000)
+
+
+def format_age(seconds: float) -> str:
+    """Return an age in its two largest units, rounded down: `42s`, `3m07s`, `5h00m` or `2d03h`."""
+    minutes, seconds = divmod(int(seconds), 60)
+    hours, minutes = divmod(minutes, 60)
+    days, hours = divmod(hours, 24)
+    if days:
+        return f"{days}d{hours:02}h"
+    if hours:
+        return f"{hours}h{minutes:02}m"
+    if minutes:
+        return f"{minutes}m{seconds:02}s"
+    return f"{seconds}s"
 
 
 class AmbiguousTime(ValueError):

@@ -25,4 +25,10 @@ def test_documented_output_matches(
         stdin = " ".join(shlex.split(before)[1:]) + "\n" if before else ""
         done = run(*shlex.split(command)[1:], stdin=stdin.encode())
         assert done.code == 0, line
-        assert done.out + done.err == re.sub("^    ", "", output, flags=re.MULTILINE), line
+        expected = re.sub("^    ", "", output, flags=re.MULTILINE)
+        assert without_ages(done.out + done.err) == without_ages(expected), line
+
+
+def without_ages(output: str) -> str:
+    """Mask the last column of `pykbroker lag`, which depends on the time."""
+    return re.sub(r"  (\d+m)?\d+s$", "  AGE", output, flags=re.MULTILINE)

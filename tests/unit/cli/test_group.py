@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager
 from datetime import UTC, datetime
 from types import SimpleNamespace
+from unittest.mock import ANY
 
 import confluent_kafka
 import pytest
@@ -41,11 +42,11 @@ def test_groups_are_listed(run: Run, broker: Broker) -> None:
 def test_lag_is_shown_per_topic_and_partition(run: Run, broker: Broker) -> None:
     create_lagging_group(run, broker)
     lag_row = {"group": "readers", "state": "Empty", "topic": "orders", "partitions": 1, "lag": 3}
-    assert run("lag", "--output", "json").json == [lag_row]
-    assert run("lag", "readers").out.splitlines()[1].split() == ["readers", "Empty", "orders", "1", "3"]
+    assert run("lag", "--output", "json").json == [lag_row | {"age_seconds": ANY}]
+    assert run("lag", "readers").out.splitlines()[1].split() == ["readers", "Empty", "orders", "1", "3", ANY]
     table = run("group", "describe", "readers").out
     assert table.splitlines()[0] == "readers  (empty, 0 members, coordinator 0)"
-    assert table.splitlines()[2].split() == ["orders", "0", "2", "5", "3", "-"]
+    assert table.splitlines()[2].split() == ["orders", "0", "2", "5", "3", ANY, "-"]
 
 
 def test_partitions_without_a_commit_count_as_not_consumed(run: Run, broker: Broker) -> None:
@@ -55,8 +56,8 @@ def test_partitions_without_a_commit_count_as_not_consumed(run: Run, broker: Bro
         broker.produce("orders", b"a book", partition=partition)
     run("group", "reset", "readers", "--topic", "orders:0", "--to", "latest", "--execute")
     shown = run("lag")
-    assert shown.out.splitlines()[0].endswith("PARTITIONS  LAG  KAFKA LAG")
-    assert shown.out.split()[-3:] == ["3", "3", "0"]
+    assert shown.out.splitlines()[0].endswith("PARTITIONS  LAG  KAFKA LAG  AGE")
+    assert shown.out.split()[-4:-1] == ["3", "3", "0"]
     assert "Group readers has no committed offset in 2 partitions of orders" in shown.err
     assert [line.split()[4] for line in run("group", "describe", "readers").out.splitlines()[2:]] == [
         "0",
@@ -67,13 +68,13 @@ def test_partitions_without_a_commit_count_as_not_consumed(run: Run, broker: Bro
     reset = run("group", "reset", "readers", "--to", "latest", "--execute", "--output", "json").json
     assert [(step["committed"], step["new"]) for step in reset] == [(1, 1), (None, 2), (None, 1)]
     shown = run("lag")
-    assert (shown.out.split()[-3:], shown.err) == (["orders", "3", "0"], "")
+    assert (shown.out.split()[-4:], shown.err) == (["orders", "3", "0", "0s"], "")
 
 
 def test_lag_of_a_consumer_without_commits_is_the_whole_log(run: Run, broker: Broker) -> None:
     create_lagging_group(run, broker)
     with active_consumer(broker, "fresh", **{"enable.auto.commit": "false"}):
-        assert run("lag", "fresh").out.split()[-3:] == ["1", "5", "-"]
+        assert run("lag", "fresh").out.split()[-4:-1] == ["1", "5", "-"]
     assert run("lag", "readers").err == ""
 
 
@@ -102,7 +103,7 @@ def test_watched_lag_is_printed_when_it_changes(
 
     monkeypatch.setattr(lag, "time", SimpleNamespace(sleep=pause, strftime=time.strftime))
     shown = run("lag", "readers", "--follow")
-    lags = [line.split()[-1] for line in shown.out.splitlines() if line.startswith("readers")]
+    lags = [line.split()[-2] for line in shown.out.splitlines() if line.startswith("readers")]
     assert lags == ["3", "4", "5"]
     assert shown.err.count("Retrying.") == 1
 
@@ -124,7 +125,7 @@ def test_commit_beyond_the_log_end_is_reported(run: Run, broker: Broker) -> None
         reader.commit(offsets=[confluent_kafka.TopicPartition("orders", 0, 9)], asynchronous=False)
     assert run("kafka-consumer-groups", "--describe", "--group", "readers").out.split()[-4] == "-4"
     shown = run("lag", "readers")
-    assert shown.out.splitlines()[1].split()[-1] == "0"
+    assert shown.out.splitlines()[1].split()[-2:] == ["0", "0s"]
     assert "1 partition ends before the committed offset of group readers: records were lost" in shown.err
 
 
@@ -330,7 +331,7 @@ def test_share_group_is_described_and_reset(run: Run, broker: Broker) -> None:
     second.close()
     assert run("group", "reset", "workers", "--to", "2", "--execute").code == 0
     lag_row = {"group": "workers", "state": "Empty", "topic": "orders", "partitions": 1, "lag": 3}
-    assert run("lag", "--output", "json").json == [lag_row]
+    assert run("lag", "--output", "json").json == [lag_row | {"age_seconds": ANY}]
     assert run("group", "delete", "workers", "--yes").code == 0
     assert run("groups").out == ""
 

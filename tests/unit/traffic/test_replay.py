@@ -43,6 +43,10 @@ from wire.messages.sasl_authenticate import SaslAuthenticateRequest, SaslAuthent
 from wire.messages.sync_group import SyncGroupRequest, SyncGroupRequestAssignment, SyncGroupResponse
 
 
+def lag_without_ages(run):
+    return [row | {"age_seconds": None} for row in run("lag", "--output", "json").json]
+
+
 def recorder_into(path: Path, notices: list[str], max_bytes: int = 1_000_000) -> Recorder:
     return Recorder(path.open("wb"), max_bytes, notices.append)
 
@@ -74,7 +78,7 @@ def test_transaction_and_group_are_replayed(broker: Broker, run: Run, tmp_path: 
     tapped.close()
     recorder.close()
     assert notices == []
-    lag = run("lag").out
+    lag = lag_without_ages(run)
     broker.clear()
     run("topic", "create", "another", "--partitions", "5")
     done = run("replay", str(path), "--speed", "max")
@@ -82,7 +86,7 @@ def test_transaction_and_group_are_replayed(broker: Broker, run: Run, tmp_path: 
     assert "created topic orders with 2 partitions, as on the recorded broker\n" in done.err
     assert "0 responses with different errors" in done.err
     assert run("consume", "orders", "--stop-at-end", "--committed").out == "kept\n"
-    assert run("lag").out == lag
+    assert lag_without_ages(run) == lag
     again = run("replay", str(path), "--speed", "max", "--output", "json")
     assert again.code == 0, "a second replay on the same broker must succeed"
 
