@@ -23,10 +23,17 @@ COMPARED_RECORDS = 100  # per partition
 
 
 class PartitionTail(NamedTuple):
-    """The end offset and the last records of a non-empty partition. A transaction marker may follow the records."""
+    """The end offset of a non-empty partition, and the `content_hash` of its last records by their offsets.
+
+    A transaction marker may follow the records. They are not kept, because those of all partitions may not fit in memory.
+    """
 
     end: int
-    last: Sequence[Record]
+    hashes: Mapping[int, int]
+
+
+def content_hash(record: Record) -> int:
+    return hash((record.key, record.value, *record.headers))
 
 
 def read_tails(cluster: Cluster, topic: str) -> dict[int, PartitionTail]:
@@ -39,11 +46,11 @@ def read_tails(cluster: Cluster, topic: str) -> dict[int, PartitionTail]:
     reader = RecordReader(
         cluster, topic, {number: span.target for number, span in non_empty.items()}, ends, skips_deleted=True
     )
-    last: dict[int, list[Record]] = defaultdict(list)
+    hashes: dict[int, dict[int, int]] = defaultdict(dict)
     while reader.unfinished_partitions():
         for each in reader.poll():
-            last[each.partition].append(each.record)
-    return {number: PartitionTail(end, last[number]) for number, end in ends.items()}
+            hashes[each.partition][each.record.offset] = content_hash(each.record)
+    return {number: PartitionTail(end, hashes[number]) for number, end in ends.items()}
 
 
 def require_prefix(
@@ -59,15 +66,15 @@ def require_prefix(
             continue
         before = passed[number]
         passed[number] += chunk.count
-        end, last = remaining[number]
+        end, hashes = remaining[number]
         if passed[number] < end - COMPARED_RECORDS:
             continue  # No need to decode it.
         records = chunk.decode()
-        overlap = [each for each in last if before <= each.offset < passed[number]]
-        differs = any(records[each.offset - before][2:] != each[2:] for each in overlap)
+        overlap = [offset for offset in hashes if before <= offset < passed[number]]
+        differs = any(content_hash(records[offset - before]) != hashes[offset] for offset in overlap)
         if passed[number] >= end:
             del remaining[number]
-            differs |= not last or last[-1].offset != end - 1  # The last offset is a transaction marker.
+            differs |= end - 1 not in hashes  # The last offset is a transaction marker.
         if differs:
             mismatch = f"the last records of partition {number} differ"
             raise CommandError(

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import shutil
+import tracemalloc
 from pathlib import Path
 
 import pytest
@@ -12,6 +13,7 @@ from pykbroker.cli.backups import restore_run
 from pykbroker.client.cluster import Cluster
 from pykbroker.client.errors import CommandError
 from pykbroker.client.group_offsets import fetch_offsets
+from pykbroker.client.partial_import import read_tails
 from pykbroker.client.record_writer import RecordWriter
 from pykbroker.client.share_group_requests import set_start_offsets, start_offsets
 from pykbroker.testing import Broker
@@ -262,6 +264,22 @@ def test_repeated_restore_does_not_rewind_groups(site):
     set_offset(site.new, "billing", 2)
     assert "Restored 0 topics" in site.restore().err
     assert (values(site.new), unread(site.new, "billing")) == (["a", "b"], [])
+
+
+def test_check_of_an_interrupted_restore_keeps_no_records_in_memory(site):
+    value = "x" * 100_000
+    site.new.produce("orders", *[value] * 50)
+    with Cluster.bootstrap(site.new.bootstrap_servers, None) as cluster:
+        tracemalloc.start()
+        try:
+            tails = read_tails(cluster, "orders")
+            assert tails[0].end == 50
+            size_with_tails, _ = tracemalloc.get_traced_memory()
+            del tails
+            size_without_tails, _ = tracemalloc.get_traced_memory()
+        finally:
+            tracemalloc.stop()
+    assert size_with_tails - size_without_tails < 10 * len(value)
 
 
 def test_another_producer_fails_the_restore(site, monkeypatch):
