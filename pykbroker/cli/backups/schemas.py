@@ -21,6 +21,7 @@ from pykbroker.registry.records import (
     CONFIG,
     CONTEXT,
     MODE,
+    NOOP,
     TENANT,
     TOPIC,
     Key,
@@ -32,7 +33,7 @@ from pykbroker.registry.records import (
     serialize_value,
     settings_record,
 )
-from pykbroker.registry.subjects import Subjects
+from pykbroker.registry.subjects import HIGHEST_IDS, Subjects
 from wire.records.record import Record
 
 
@@ -42,7 +43,8 @@ def missing_schema_records(cluster: Cluster, saved_records: Iterable[Record]) ->
     present = replay(read_topic(cluster))
     now_ms = SystemClock().now_ms()
 
-    records = [to_record(each, now_ms) for each in missing_settings(saved, present)]
+    records = [to_record(each, now_ms) for each in missing_highest_ids(saved, present)]
+    records += [to_record(each, now_ms) for each in missing_settings(saved, present)]
     for subject in saved.names(include_deleted=True):
         for version in saved.versions(subject, include_deleted=True):
             if is_missing(version, present):
@@ -79,6 +81,18 @@ def is_missing(version: Version, present: Subjects) -> bool:
             f"version {version.version} of subject {version.subject} has the ID {existing.id} instead of {version.id}"
         )
     return existing is None
+
+
+def missing_highest_ids(saved: Subjects, present: Subjects) -> Iterator[StoreRecord]:
+    """Keep the IDs of hard-deleted schemas from being assigned again, because restored records may still have them."""
+    higher_ids = {
+        context: schema_id
+        for context, schema_id in saved.highest_ids.items()
+        if schema_id > present.highest_ids.get(context, 0)
+    }
+    if higher_ids:
+        # Compaction keeps only the last record of this key, so that needs the IDs of all contexts.
+        yield StoreRecord(Key(NOOP), {HIGHEST_IDS: present.highest_ids | higher_ids})
 
 
 def missing_settings(saved: Subjects, present: Subjects) -> Iterator[StoreRecord]:

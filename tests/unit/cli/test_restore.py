@@ -382,3 +382,16 @@ def test_schemas_keep_their_ids_and_a_conflict_is_an_error(site, present):
         assert register(url, "third", '"double"') == 3
         assert send(url, "GET", "/schemas/ids/2")[1]["schema"] == '"string"'
         assert "registry record" not in site.restore().err
+
+
+@pytest.mark.slower
+def test_id_of_a_hard_deleted_schema_is_not_assigned_again(site):
+    with Broker() as site.old, Broker() as site.new:
+        url = site.old.schema_registry_url
+        register(url, "kept", '"int"')
+        assert register(url, "deleted", '"string"') == 2
+        send(url, "DELETE", "/subjects/deleted")
+        assert send(url, "DELETE", "/subjects/deleted?permanent=true")[1] == [1]
+        site.backup()
+        site.restore()
+        assert register(site.new.schema_registry_url, "later", '"double"') == 3
