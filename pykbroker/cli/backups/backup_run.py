@@ -44,7 +44,7 @@ from pykbroker.cli.backups.topic_copy import HistoryBroken, TopicCopy, check_con
 from pykbroker.cli.progress import Progress
 from pykbroker.client import TopicPartition
 from pykbroker.client.cluster import Cluster
-from pykbroker.client.errors import CommandError, broker_error
+from pykbroker.client.errors import BrokerUnavailable, CommandError, broker_error
 from pykbroker.client.quota_requests import describe_client_quotas
 from pykbroker.client.read_ends import ReadableEnds, readable_ends, require_reached, stable_ends
 from pykbroker.client.topic_lookup import EARLIEST, format_topic_id, list_offsets, topic_metadata
@@ -124,18 +124,23 @@ class BackupRun:
             if not is_excluded(name, self._options.excluded_topics)
         }
         offsets = self._read_part(GROUPS, lambda: read_offsets(cluster))
-        topics = self._with_reachable_leaders(topics)
+        topics = self._with_reachable_leaders(topics, topics)
         configs = read_configs(cluster, topics)
         bounds = self._read_bounds(list(topics.values()))
 
         copies = {}
-        for name, topic in topics.items():
+        while topics:
+            name = next(iter(topics))
+            topic = topics.pop(name)
             try:
                 copies[name] = self._copy_topic(topic, configs[name], bounds, progress)
                 self._report_missing_records(copies[name], bounds)
             except CommandError as error:
                 fix = "; or leave it out with --exclude-topic" if error.is_unauthorized else ""
                 self.problems.append(f"Topic {name} was not saved: {error}{fix}")
+                if isinstance(error, BrokerUnavailable):
+                    # Otherwise the run would wait as long again for each other topic of the failed broker.
+                    topics = self._with_reachable_leaders(topics, read_topics(cluster))
 
         self._adopt(copies, offsets)
         self._save_acls_and_quotas()
@@ -167,12 +172,17 @@ class BackupRun:
             return None
 
     def _with_reachable_leaders(
-        self, topics: Mapping[str, MetadataResponseTopic]
+        self, topics: Mapping[str, MetadataResponseTopic], latest: Mapping[str, MetadataResponseTopic]
     ) -> dict[str, MetadataResponseTopic]:
-        errors = unreachable_leaders(self._cluster, topics.values())
+        """Return the topics whose leaders in the `latest` metadata all respond, and report the others."""
+        current = {name: latest.get(name, topic) for name, topic in topics.items()}
+        errors = unreachable_leaders(self._cluster, current.values())
         reachable = {}
         for name, topic in topics.items():
-            if failed := [each.leader_id for each in topic.partitions if each.leader_id in errors]:
+            partitions = current[name].partitions
+            if leaderless := [each.partition_index for each in partitions if each.leader_id < 0]:
+                self.problems.append(f"Topic {name} was not saved: partition {leaderless[0]} has no leader")
+            elif failed := [each.leader_id for each in partitions if each.leader_id in errors]:
                 self.problems.append(f"Topic {name} was not saved: {errors[failed[0]]}")
             else:
                 reachable[name] = topic

@@ -18,7 +18,7 @@ from collections.abc import Callable, Mapping
 from pykbroker.cli.backups.folder import BackupFolder
 from pykbroker.cli.backups.manifest import Generation, LastBatch, SavedPartition, Segment
 from pykbroker.client.cluster import Cluster
-from pykbroker.client.errors import CommandError
+from pykbroker.client.errors import BrokerUnavailable, CommandError
 from pykbroker.client.read_ends import last_stable_offsets
 from pykbroker.client.record_files.segment_files import without_records_before
 from pykbroker.client.record_reader import FetchedBatches, RecordReader, RecordsDeleted
@@ -91,6 +91,7 @@ class TopicCopy:
 
         Raises:
             HistoryBroken: The topic no longer continues what the generation has.
+            BrokerUnavailable: A leader does not respond, or a partition has returned nothing for STALL_MS.
         """
         partitions = self._generation.partitions
         partitions += [SavedPartition(0, 0) for _ in range(len(partitions), len(starts))]
@@ -148,7 +149,7 @@ class TopicCopy:
 
         while unfinished := reader.unfinished_partitions():
             if self._clock.monotonic_ms() > stalls_at_ms:
-                raise CommandError(
+                raise BrokerUnavailable(
                     f"partition {unfinished[0]} has returned no records for {STALL_MS // 1000} s"
                 )
             for fetched in reader.fetch():

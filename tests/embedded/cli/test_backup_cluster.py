@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+from pykbroker.cli.backups import topic_copy
 from pykbroker.testing import Cluster
 from tests.support.cli.backups import module_target, set_offset, site, unread, values
+from tests.support.cli.interleaving import before_first_call
 from tests.support.waiting import eventually
 
 __all__ = ["module_target", "site"]
@@ -43,6 +45,35 @@ def test_topic_without_a_leader_keeps_its_previous_records_and_continues_later(s
         site.backup()
     site.restore()
     assert values(site.new) == ["a", "b", "c"]
+
+
+def test_broker_that_fails_during_a_run_is_waited_for_only_once(site, monkeypatch):
+    with Cluster(3) as site.old:
+        for name in "abcd":
+            site.old.create_topic(name, replication_factor=1)
+            site.old.produce(name, "x")
+        leaders = {name: site.old.leader_id(name) for name in "abcd"}
+        failing = max(leaders.values(), key=list(leaders.values()).count)
+        lost = [name for name, leader in leaders.items() if leader == failing]
+
+        copy_records = topic_copy.TopicCopy.run
+
+        def copy_without_waiting_for_lost_topics(copy, *arguments):
+            with monkeypatch.context() as patch:
+                if copy._generation.topic in lost:
+                    patch.setattr(topic_copy, "STALL_MS", 0)
+                copy_records(copy, *arguments)
+
+        def kill_broker():
+            site.old.kill(failing)
+            eventually(lambda: all(site.old.leader_id(name) is None for name in lost))
+
+        monkeypatch.setattr(topic_copy.TopicCopy, "run", copy_without_waiting_for_lost_topics)
+        before_first_call(monkeypatch, topic_copy.TopicCopy, "run", kill_broker)
+        done = site.backup(code=1)
+    assert done.err.count("was not saved") == len(lost) > 1
+    assert done.err.count("has returned no records") == 1
+    assert [name for name in "abcd" if not site.generations(name)] == lost
 
 
 def test_offsets_without_a_coordinator_are_reported_and_stay_in_the_backup(site):
