@@ -85,11 +85,17 @@ def result_of(
     result.statement = _statement(item, call.excinfo)
     result.ended = getattr(report, "broker_ended", "")
     _add_diagnosis(result, call.excinfo, operands, culprit)
-    has_evidence = not (result.step or call.excinfo.errisinstance(NO_EVIDENCE))
-    has_failed_request = culprit is not None and _is_failed_request(culprit, result.severity)
+    has_evidence = not (result.step or result.severity == COSMETIC or _failed_before_verdict(call.excinfo))
+    has_failed_request = culprit is not None and _is_failed_request(culprit)
     if case is not None and case.guards_data and has_evidence and not has_failed_request:
         result.severity = DATA_LOSS
     return result
+
+
+def _failed_before_verdict(error: pytest.ExceptionInfo[BaseException]) -> bool:
+    """Return whether a case failed while it waited for a state, or could not read a response, such as one with a null."""
+    was_waiting = any(entry.name.startswith("wait_") for entry in error.traceback)
+    return was_waiting or error.errisinstance((*NO_EVIDENCE, TypeError, AttributeError))
 
 
 def _verdict_and_reason(call: pytest.CallInfo[None], report: pytest.TestReport) -> tuple[str, str]:
@@ -240,14 +246,12 @@ def omission(exchange: Exchange) -> str:
     return f"the response to a request{condition} has none of the requested partitions"
 
 
-def _is_failed_request(culprit: Exchange, severity: str) -> bool:
+def _is_failed_request(culprit: Exchange) -> bool:
     """Return whether the broker has rejected or ignored the request, which says nothing about what it stores."""
     if culprit.response is None:
         return False
-    codes = error_codes(culprit.response)
-    # This error shows that records are missing, unless the case expects a rejection and only a detail is wrong.
-    if severity != COSMETIC:
-        codes -= {ErrorCode.OFFSET_OUT_OF_RANGE}
+    # This error shows that records are missing.
+    codes = error_codes(culprit.response) - {ErrorCode.OFFSET_OUT_OF_RANGE}
     return bool(omission(culprit) or codes)
 
 

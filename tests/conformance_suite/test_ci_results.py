@@ -139,6 +139,19 @@ def test_detail(kafka):
     """A rejection leaves a field unset."""
     row = kafka.fetch(kafka.topic(), 5)
     assert row.partition_index == -1
+
+def wait_leader(kafka):
+    assert kafka.fetch(kafka.topic()).high_watermark == 7
+
+@guarding
+def test_preparation(kafka):
+    """A case waits for a state before it tests something."""
+    wait_leader(kafka)
+
+@guarding
+def test_null(kafka):
+    """A case expects a list where the protocol allows null."""
+    assert list(kafka.fetch(kafka.topic()).aborted_transactions) == []
 '''
 
 
@@ -152,6 +165,8 @@ def test_accepted_fenced_write_and_missing_record_are_data_loss(tmp_path: Path) 
         "Produce: the error is NONE instead of INVALID_PRODUCER_EPOCH": "data loss",
         "Fetch: the list of committed record values is [] instead of [b'a']": "data loss",
         "Fetch: partition_index is 0 instead of -1": "cosmetic",
+        "Fetch: high_watermark is 0 instead of 7": "client fails",
+        "Fetch: the response has null where a value is expected": "client fails",
     }
 
 

@@ -103,7 +103,7 @@ USERS = [
 IMPACT_RANKS = {api: index for index, users in enumerate(USERS) for api in users.apis.split()}
 
 TOOLS = "/tools/"  # A case in this directory has a tool's name as its feature.
-SCHEMA = "Clients cannot parse such a response."
+MALFORMED = "Clients cannot parse such a response."
 HOSTILE = (
     "Correct clients are not affected, but malformed input must not block other clients or crash the broker."
 )
@@ -122,7 +122,8 @@ def describe_impact(check: Result) -> str:
     index = IMPACT_RANKS.get(api)
     if index is None:
         return ""
-    return f"{SCHEMA if check.kind == 'schema' else ''} {api} is sent by {USERS[index].senders}".strip()
+    is_malformed = "InvalidResponse" in check.reason.partition(": ")[0]
+    return f"{MALFORMED if is_malformed else ''} {api} is sent by {USERS[index].senders}".strip()
 
 
 def rank(check: Result) -> tuple[int, int]:
