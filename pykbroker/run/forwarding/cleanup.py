@@ -17,7 +17,7 @@ from contextlib import contextmanager, suppress
 from typing import Any
 
 from pykbroker.processes.interpreter import python_command
-from pykbroker.run.forwarding.ownership import BORROWER_LABEL, own_objects
+from pykbroker.run.forwarding.ownership import BORROWER_LABEL, SESSION_LABELS, own_objects
 from pykbroker.run.forwarding.upstream import EngineUnavailable, Upstream
 from pykbroker.web.web_server import HttpError
 
@@ -85,6 +85,7 @@ def remove_objects(
 ) -> list[str]:
     """Remove the run's objects that have all `labels`, and the `volumes`. Return the errors.
 
+    A named volume may have a user's data, so it stays unless `labels` select it or Testcontainers has labelled it.
     The engine refuses to remove what a reused or foreign container still uses, which is no error.
     """
     errors = []
@@ -119,7 +120,9 @@ def remove_objects(
             if not upstream.call("GET", "/containers/json", all=1, filters=users):
                 with recording(*GONE_OR_IN_USE):
                     upstream.call("DELETE", f"/networks/{each['Id']}")
-        for name in {*volumes, *(each["Name"] for each in own_objects(upstream, "volumes", run_id, labels))}:
+        named = own_objects(upstream, "volumes", run_id, labels)
+        temporary = [each["Name"] for each in named if labels or SESSION_LABELS.intersection(each["Labels"])]
+        for name in {*volumes, *temporary}:
             with recording(*GONE_OR_IN_USE):
                 upstream.call("DELETE", f"/volumes/{name}")
         remove_images(lambda: own_objects(upstream, "images", run_id, labels), remove_image)

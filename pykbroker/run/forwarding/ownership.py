@@ -18,6 +18,8 @@ IMAGE_LABEL = "org.pykbroker.image-of-run"
 BORROWER_LABEL = "org.pykbroker.borrows-volumes"
 """Marks a container that mounts another's anonymous volume, which Podman would remove together with it."""
 PROXY_LABEL = "org.pykbroker.proxy-for"
+SESSION_LABELS = frozenset(("org.testcontainers.sessionId", "org.testcontainers.session-id"))
+"""Testcontainers gives one of these to each object that Ryuk is to remove."""
 
 Kind = Literal["containers", "images", "networks", "volumes"]
 

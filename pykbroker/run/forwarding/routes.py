@@ -16,13 +16,10 @@ from pykbroker.run.docker.session import Session
 from pykbroker.run.forwarding import creation, merging, pruning
 from pykbroker.run.forwarding.discovery import FoundEngine
 from pykbroker.run.forwarding.forwarder import Forwarder
-from pykbroker.run.forwarding.ownership import IMAGE_LABEL, RUN_LABEL
+from pykbroker.run.forwarding.ownership import IMAGE_LABEL, RUN_LABEL, SESSION_LABELS
 from pykbroker.run.forwarding.relay import relay
 from pykbroker.run.forwarding.upstream import EngineUnavailable
 from pykbroker.web.web_server import HttpError
-
-SESSION_LABELS = frozenset(("org.testcontainers.sessionId", "org.testcontainers.session-id"))
-"""Testcontainers gives one of these to an image that Ryuk is to remove."""
 
 ROUTES = RouteTable()
 route = ROUTES.route

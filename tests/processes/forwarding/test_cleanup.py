@@ -22,6 +22,7 @@ from tests.support.waiting import DEADLINE_S, eventually
 VOLUME = "f" * 64  # It looks like an anonymous one.
 FOREIGN = {"foreign-container", "foreign-network", VOLUME}
 LABELS = {"project": "shop"}
+SESSION = {"org.testcontainers.sessionId": "1"}
 
 
 @pytest.fixture(autouse=True, params=["docker", "podman"])
@@ -36,7 +37,8 @@ def foreign_objects(direct: DockerClient, upstream: Session, request: pytest.Fix
 def create_objects(client: DockerClient) -> None:
     client.networks.create("net")
     client.volumes.create(VOLUME)
-    client.containers.run("redis", network="net", volumes=["implicit:/a", f"{VOLUME}:/b"], detach=True)
+    client.volumes.create("of-a-test", labels=SESSION)
+    client.containers.run("redis", network="net", volumes=["of-a-test:/a", f"{VOLUME}:/b"], detach=True)
     client.api.remove_container(client.api.create_container("redis", volumes=["/anonymous"]))
 
 
@@ -49,6 +51,13 @@ def test_only_reused_and_foreign_objects_remain(upstream: Session) -> None:
             "redis", name="reused", labels=labels, network="its-network", volumes=["its-volume:/a"]
         )
     assert names(upstream) == FOREIGN | {"reused", "its-network", "its-volume"}
+
+
+def test_named_volumes_stay(upstream: Session) -> None:
+    with forwarding_to(upstream) as run:
+        run.client.volumes.create("shop_database", labels={"com.docker.compose.project": "shop"})
+        run.client.containers.create("redis", volumes=["shop_database:/a", "implicit:/b"])
+    assert names(upstream) == FOREIGN | {"shop_database", "implicit"}
 
 
 def test_prune_spares_foreign_objects(client: DockerClient, upstream: Session) -> None:
@@ -151,7 +160,7 @@ def test_killed_run_is_cleaned_up_including_an_unfinished_request(upstream: Sess
     has_arrived, may_finish, has_finished = (threading.Event() for _ in range(3))
 
     def create_late(request: Request) -> None:
-        labels = request.json()["Labels"]
+        labels = request.json()["Labels"] | SESSION
         has_arrived.set()
         may_finish.wait(DEADLINE_S)
         upstream.engine.create_volume("late", labels)
