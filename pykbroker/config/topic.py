@@ -140,7 +140,11 @@ def describe_topic(
 
 
 def _is_extra(broker: BrokerConfig, name: str) -> bool:
-    return name not in TOPIC and any(
+    return name not in TOPIC and _is_listed(broker, name)
+
+
+def _is_listed(broker: BrokerConfig, name: str) -> bool:
+    return any(
         name.startswith(each[:-1]) if each.endswith("*") else name == each
         for each in broker.listing("pykbroker.extra.topic.settings")
     )
@@ -187,7 +191,7 @@ def validate_topic_overrides(broker: BrokerConfig, configs: Mapping[str, str | N
         overrides = _check_for_release(broker, broker.release, overrides)
     for name, value in overrides.items():
         if not _is_extra(broker, name):
-            check_override(name, value, broker.release is not None)
+            _check_override(broker, name, value)
     if broker.release is not None:
         _check_preview_retention(broker, broker.release, overrides)
     min_lag = topic_value(broker, overrides, "min.compaction.lag.ms")
@@ -232,8 +236,11 @@ def _check_preview_retention(broker: BrokerConfig, release: Release, overrides: 
             raise invalid_config(f"{name} ({local}) is above {total_name} ({total}), which {release} rejects")
 
 
-def check_override(name: str, value: str, emulates: bool = False) -> None:
+def _check_override(broker: BrokerConfig, name: str, value: str) -> None:
     """Validate one override, or raise ApiError with INVALID_CONFIG."""
-    parsed = parse_override("topic", TOPIC, name, value, emulates)
-    if name == "remote.storage.enable" and parsed:
-        raise invalid_config("remote.storage.enable=true: this broker has no tiered storage")
+    parsed = parse_override("topic", TOPIC, name, value, broker.release is not None)
+    if name == "remote.storage.enable" and parsed and not _is_listed(broker, name):
+        raise invalid_config(
+            "remote.storage.enable=true: this broker has no tiered storage; to accept the setting and keep all records"
+            " local, start the broker with pykbroker.extra.topic.settings=remote.storage.enable"
+        )

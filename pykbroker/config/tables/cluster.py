@@ -56,7 +56,7 @@ pykbroker.cluster.id | string null |  | read-only | used
 pykbroker.create.topics | list null |  | read-only | used
     Topics to create at startup if they are missing, as a comma-separated list of NAME:PARTITIONS:REPLICAS[:POLICY].
 pykbroker.extra.topic.settings | list null |  | read-only | used
-    Further topic settings, such as redpanda.remote.*, that are stored and described but have no effect.
+    Further topic settings, such as redpanda.remote.* or remote.storage.enable, that are stored but have no effect.
 pykbroker.features.epoch | int 0 | >=0 | cluster-wide | used
     A counter of changes to feature levels. Clients use the levels with the highest epoch that they have seen.
 add.partitions.to.txn.retry.backoff.ms | int 20 | >=1 | read-only | used
