@@ -352,6 +352,19 @@ class SyncExpired(NamedTuple):
     generation: int
 
 
+class RevokeAll(NamedTuple):
+    """Rebalance a group, so that each member revokes all of its partitions or tasks before it receives its new ones.
+
+    No request causes this: it is the rebalance of a test's fault injector. A member that really joins would take only
+    some partitions from a cooperative member, and none from one that has a single partition.
+    """
+
+    group_type: str
+    group_id: str
+
+    def result_type(self) -> ErrorCode: ...
+
+
 # --- routing ----------------------------------------------------------------------------------------------------------
 
 

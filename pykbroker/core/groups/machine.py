@@ -44,6 +44,7 @@ from pykbroker.core.groups.commands import (
     ListedGroup,
     ListGroups,
     OffsetCommand,
+    RevokeAll,
     ValidateOffsetFetch,
 )
 from pykbroker.core.groups.consumer.commands import ConsumerCommand
@@ -70,6 +71,7 @@ GroupCommand = (
     | OffsetCommand
     | ListGroups
     | DeleteGroup
+    | RevokeAll
     | OffloadedResult
     | ProcessNext
     | ImageChanged

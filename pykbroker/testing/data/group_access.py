@@ -11,10 +11,9 @@ from pykbroker.core.groups.commands import (
     DescribeGroup,
     FetchOffsets,
     GroupDescription,
-    Join,
-    JoinProtocol,
     Leave,
     LeavingMember,
+    RevokeAll,
 )
 from pykbroker.core.groups.consumer.commands import (
     ConsumerGroupDescription,
@@ -22,6 +21,7 @@ from pykbroker.core.groups.consumer.commands import (
     DescribeConsumerGroup,
     DescribedConsumer,
 )
+from pykbroker.core.groups.group_types import CLASSIC, CONSUMER, STREAMS
 from pykbroker.core.groups.share.commands import (
     DescribedShareMember,
     DescribeShareGroup,
@@ -35,17 +35,12 @@ from pykbroker.core.groups.streams.commands import (
     StreamsGroupDescription,
     StreamsHeartbeat,
 )
-from pykbroker.core.groups.streams.records import Tasks
 from pykbroker.core.share_state.commands import ReadState, ReadSummary
 from pykbroker.core.share_state.records import ShareKey
 from pykbroker.core.sharing.in_flight import TERMINAL_STATES
 from pykbroker.errors import ApiError
 from pykbroker.testing.data.broker_lookup import NotYet
-from pykbroker.testing.data.contents import (
-    TEMPORARY_CLIENT_TIMEOUT_MS,
-    Member,
-    led_partition,
-)
+from pykbroker.testing.data.contents import Member, led_partition
 from pykbroker.testing.data.group_contents import Positions, ShareProgress, TopicPartition
 
 if TYPE_CHECKING:
@@ -56,6 +51,11 @@ if TYPE_CHECKING:
 
 LEAVE_EPOCH = -1  # The member epoch that leaves a group.
 TEMPORARY_MEMBER = "pykbroker-visitor"
+GROUP_TYPES = {
+    GroupDescription: CLASSIC,
+    ConsumerGroupDescription: CONSUMER,
+    StreamsGroupDescription: STREAMS,
+}
 
 
 class GroupAccess:
@@ -166,71 +166,18 @@ class GroupAccess:
             raise ValueError(f"the group {group} has no member with the client ID {client_id}")
 
     async def rebalance(self, group: str) -> None:
-        """Let a temporary member join the group and leave it again."""
         description = await self.require_group(group)
         if isinstance(description, ShareGroupDescription):
             await self._rebalance_share_group(group, description)
-        elif isinstance(description, StreamsGroupDescription):
-            await self._rebalance_streams_group(group, description)
-        elif isinstance(description, ConsumerGroupDescription):
-            await self._rebalance_consumer_group(group, description)
         else:
-            await self._rebalance_classic_group(group, description)
+            await self._groups.submit(group, RevokeAll(GROUP_TYPES[type(description)], group))
 
     async def _rebalance_share_group(self, group: str, description: ShareGroupDescription) -> None:
+        """Let a temporary member join and leave. The members of a share group own no partition that they could revoke."""
         topics = [topic for member in description.members for topic in member.topics]
         join = ShareHeartbeat(group, TEMPORARY_MEMBER, epoch=0, client_id=TEMPORARY_MEMBER, topics=topics)
         await self._groups.submit(group, join)
         await self._groups.submit(group, ShareHeartbeat(group, TEMPORARY_MEMBER, LEAVE_EPOCH))
-
-    async def _rebalance_streams_group(self, group: str, description: StreamsGroupDescription) -> None:
-        join = StreamsHeartbeat(
-            group,
-            TEMPORARY_MEMBER,
-            epoch=0,
-            client_id=TEMPORARY_MEMBER,
-            rebalance_timeout_ms=TEMPORARY_CLIENT_TIMEOUT_MS,
-            topology=description.topology,
-            owned=Tasks(),
-        )
-        await self._groups.submit(group, join)
-        await self._groups.submit(group, StreamsHeartbeat(group, TEMPORARY_MEMBER, LEAVE_EPOCH))
-
-    async def _rebalance_consumer_group(self, group: str, description: ConsumerGroupDescription) -> None:
-        topics = [topic for member in description.members for topic in member.topics]
-        join = ConsumerHeartbeat(
-            group,
-            TEMPORARY_MEMBER,
-            epoch=0,
-            client_id=TEMPORARY_MEMBER,
-            rebalance_timeout_ms=TEMPORARY_CLIENT_TIMEOUT_MS,
-            topics=topics,
-            owned={},
-        )
-        await self._groups.submit(group, join)
-        await self._groups.submit(group, ConsumerHeartbeat(group, TEMPORARY_MEMBER, LEAVE_EPOCH))
-
-    async def _rebalance_classic_group(self, group: str, description: GroupDescription) -> None:
-        if not description.protocol_name:
-            return  # A rebalance is already in progress.
-        join = Join(
-            group_id=group,
-            member_id="",
-            instance_id=None,
-            client_id=TEMPORARY_MEMBER,
-            client_host="",
-            session_timeout_ms=TEMPORARY_CLIENT_TIMEOUT_MS,
-            rebalance_timeout_ms=TEMPORARY_CLIENT_TIMEOUT_MS,
-            protocol_type=description.protocol_type,
-            protocols=(JoinProtocol(description.protocol_name, b""),),
-            fresh_uuid=TEMPORARY_MEMBER,
-        )
-        # The first join only gets the member ID.
-        first_result = await self._groups.submit(group, join)
-        join = join._replace(member_id=first_result.member_id)
-        # The second is not awaited: it completes when all have rejoined, or when this member leaves.
-        self._groups.post(group, join)
-        await self._groups.submit(group, Leave(group, (LeavingMember(join.member_id),)))
 
 
 def partitions_by_member(

@@ -194,7 +194,7 @@ class BrokerFaults:
 
     @broker_fault
     def rebalance(self, group: str) -> None:
-        """Trigger a rebalance: a temporary member joins the group and leaves it again."""
+        """Start a rebalance, in which each member revokes all of its partitions and is then assigned partitions again."""
         self._on_coordinator(OFFSETS_TOPIC, group, lambda server, _: access(server).rebalance(group))
 
     @broker_fault

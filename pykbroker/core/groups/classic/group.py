@@ -113,6 +113,7 @@ class ClassicGroup(Group):
         pending_ids: IDs that were returned with MEMBER_ID_REQUIRED and have not rejoined.
         unsynced_ids: Members of this generation that have not sent SyncGroup.
         protocol_counts: The number of members that support each protocol.
+        revokes_all: The next assignment takes all partitions from the cooperative members (`RevokeAll`).
     """
 
     group_type = CLASSIC
@@ -133,6 +134,7 @@ class ClassicGroup(Group):
         self.protocol_counts: dict[str, int] = {}
         self.joining_count = 0  # The number of parked JoinGroup requests.
         self.new_member_added = False  # During the current initial delay.
+        self.revokes_all = False
         self.subscribed_topics: frozenset[str] | None = None
         self.stored: StoredGroup | None = None
         self.join_key = (JOIN, group_id)

@@ -1,8 +1,8 @@
 """Classic groups, in which a member (the leader) computes the assignment.
 
-join.py             JoinGroup                          group.py    the state of a group
-rebalance.py        rebalance phases, SyncGroup        states.py   states and transitions
-member_sessions.py  Heartbeat, LeaveGroup, timeouts
+join.py             JoinGroup                          group.py       the state of a group
+rebalance.py        rebalance phases, SyncGroup        states.py      states and transitions
+member_sessions.py  Heartbeat, LeaveGroup, timeouts    revocation.py  the rebalance that a test injects
 """
 
 from __future__ import annotations
@@ -29,6 +29,7 @@ from pykbroker.core.groups.commands import (
     Leave,
     LeaveResult,
     MemberLeaveResult,
+    RevokeAll,
     SessionExpired,
     Sync,
     SyncExpired,
@@ -70,6 +71,9 @@ class ClassicGroupManager(GroupManager):
         elif isinstance(command, Sync):
             assert ticket is not None
             rebalance.sync(ctx, group, command, ticket)
+        elif isinstance(command, RevokeAll):
+            rebalance.revoke_all(ctx, group)
+            ctx.out.reply(ticket, ErrorCode.NONE)
 
     def _join(self, ctx: DecisionContext, command: Join, ticket: Ticket[JoinResult]) -> None:
         group_id = command.group_id

@@ -16,6 +16,7 @@ from collections.abc import Mapping
 
 from pykbroker.core.coordinator_machine import Ticket, Timer
 from pykbroker.core.groups.classic.group import ClassicGroup, ClassicMember
+from pykbroker.core.groups.classic.revocation import without_owners
 from pykbroker.core.groups.classic.states import ClassicGroupState
 from pykbroker.core.groups.commands import (
     GroupDowngraded,
@@ -64,6 +65,12 @@ def prepare_rebalance(ctx: DecisionContext, group: ClassicGroup, reason: str) ->
         complete_join(ctx, group)
     else:
         wait_for_joins(ctx, group)
+
+
+def revoke_all(ctx: DecisionContext, group: ClassicGroup) -> None:
+    if group.members:
+        group.revokes_all = True
+        prepare_or_complete(ctx, group, "a test has requested it")
 
 
 def on_downgraded(ctx: DecisionContext, group: ClassicGroup, _command: GroupDowngraded) -> None:
@@ -231,6 +238,9 @@ def is_protocol_mismatch(requested: str | None, actual: str | None) -> bool:
 
 def complete_sync(ctx: DecisionContext, group: ClassicGroup, assignments: Mapping[str, bytes]) -> None:
     """Store the leader's assignment and send the SyncGroup responses."""
+    if group.revokes_all:
+        group.revokes_all = False
+        assignments = without_owners(group, assignments)
     stored = group.to_stored(assignments)
     record = ctx.encode_if_fits(GroupRecord(group.group_id, stored))
     if record is None:

@@ -34,12 +34,14 @@ class VolatileState(NamedTuple):
         matched_image: The image against which the regular expressions were last matched.
         is_matching: A `MatchTopics` effect is in flight.
         rejoining_ids: The classic members that must rejoin and whose rebalance timeout is running.
+        revoking_ids: The members that must revoke all of their partitions at their next heartbeat (`RevokeAll`).
     """
 
     image: ClusterImage | None = None
     matched_image: ClusterImage | None = None
     is_matching: bool = False
     rejoining_ids: frozenset[str] = frozenset()
+    revoking_ids: frozenset[str] = frozenset()
 
 
 class ConsumerGroup(SubscribedGroup[CurrentAssignment, VolatileState]):

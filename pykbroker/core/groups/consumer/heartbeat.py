@@ -10,7 +10,7 @@ from pykbroker.core.groups.consumer.commands import ConsumerHeartbeat
 from pykbroker.core.groups.consumer.group import Draft, delete_unused_patterns
 from pykbroker.core.groups.consumer.migration import fence_members
 from pykbroker.core.groups.consumer.patterns import maybe_refresh_matches
-from pykbroker.core.groups.consumer.reconcile import Owned, next_assignment
+from pykbroker.core.groups.consumer.reconcile import Owned, next_assignment, revocation_of_all
 from pykbroker.core.groups.consumer.records import PARTITION_METADATA, CurrentAssignment
 from pykbroker.core.groups.consumer.target_assignment import maybe_update_target
 from pykbroker.core.groups.membership import JOIN_EPOCH, REVOCATION, STATIC_LEAVE_EPOCH
@@ -133,12 +133,17 @@ def reconcile(draft: Draft, member_id: str, owned: Owned, has_new_subscription: 
     """Move the member one step towards its target, and return its assignment."""
     group = draft.group
     member = group.members[member_id]
-    if group.is_reconciled(member) and not has_new_subscription:
+    must_revoke_all = member_id in draft.volatile.revoking_ids
+    if group.is_reconciled(member) and not (has_new_subscription or must_revoke_all):
         return member.current
     draft.offload_if_large(sum(map(len, group.target(member_id).values())))
-    current = next_assignment(
-        group, member_id, SubscribedTopicIds(draft, member.metadata), owned, has_new_subscription
-    )
+    if must_revoke_all:
+        draft.update_volatile(revoking_ids=draft.volatile.revoking_ids - {member_id})
+    if must_revoke_all and (revoked := revocation_of_all(member.current, owned)):
+        current = revoked
+    else:
+        topics = SubscribedTopicIds(draft, member.metadata)
+        current = next_assignment(group, member_id, topics, owned, has_new_subscription)
     if current is member.current:
         return current
     draft.write(CURRENT, current, member_id)

@@ -20,6 +20,7 @@ from pykbroker.core.groups.commands import (
     Leave,
     LeaveResult,
     MemberTimedOut,
+    RevokeAll,
     SessionExpired,
     Sync,
     SyncResult,
@@ -66,6 +67,10 @@ class ConsumerGroupManager(ModernGroupManager[ConsumerGroup, VolatileState, Cons
             return classic_members.sync(draft, command)
         if isinstance(command, Leave):
             return classic_members.leave(draft, command)
+        if isinstance(command, RevokeAll):
+            draft.update_volatile(revoking_ids=frozenset(draft.group.members))
+            draft.bump_epoch()
+            return ErrorCode.NONE
         if isinstance(command, TopicsMatched):
             apply_matches(draft, command)
         elif (

@@ -68,6 +68,14 @@ def next_assignment(
     return updated_assignment(current, target_epoch, state, kept, EMPTY_MAP)
 
 
+def revocation_of_all(current: CurrentAssignment, owned: Owned) -> CurrentAssignment | None:
+    """Return the assignment in which a member must revoke all of its partitions, or None if it owns none."""
+    held = owned_partitions(current, owned)
+    if not (held and may_own_any(owned, held)):
+        return None
+    return updated_assignment(current, current.epoch, MemberState.UNREVOKED, EMPTY_MAP, held)
+
+
 def owned_partitions(current: CurrentAssignment, owned: Owned = None) -> PartitionEpochs:
     """Return the assigned partitions and those that are still pending revocation, which a new target may restore."""
     if not current.revoking:

@@ -45,6 +45,7 @@ class Volatile(NamedTuple):
         confirmed_tasks: The last assignment that each member has reported as its own, or None if it has missed one.
         is_delayed: The initial rebalance delay is running.
         next_description_request_ms: When the topology description may be requested again.
+        revoking_ids: The members that must revoke all of their tasks at their next heartbeat (`RevokeAll`).
     """
 
     image: ClusterImage | None = None
@@ -58,6 +59,7 @@ class Volatile(NamedTuple):
     is_delayed: bool = False
     description: TopologyDescription | None = None
     next_description_request_ms: int = 0
+    revoking_ids: frozenset[str] = frozenset()
 
 
 class StreamsGroup(ModernGroup[StreamsMemberMetadata, Tasks, CurrentTasks, Volatile]):

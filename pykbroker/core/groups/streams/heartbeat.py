@@ -12,7 +12,7 @@ from pykbroker.core.groups.part_formats import CURRENT, MEMBER, MemberState
 from pykbroker.core.groups.streams.commands import StreamsHeartbeat, StreamsHeartbeatResult, TaskOffsets
 from pykbroker.core.groups.streams.endpoints import endpoint_partitions
 from pykbroker.core.groups.streams.group import Draft
-from pykbroker.core.groups.streams.reconcile import next_tasks
+from pykbroker.core.groups.streams.reconcile import next_tasks, revocation_of_all
 from pykbroker.core.groups.streams.records import AssignedTasks, CurrentTasks, StreamsMemberMetadata, Tasks
 from pykbroker.core.groups.streams.target import (
     get_or_set_topology,
@@ -255,7 +255,12 @@ def reconcile(draft: Draft, member_id: str, owned: Tasks | None) -> CurrentTasks
     before = group.members[member_id].current
     if before.epoch != group.target_epoch.epoch:
         draft.offload_if_large(len(before.assigned.active) + sum(map(len, group.target(member_id))))
-    current = next_tasks(group, member_id, owned)
+    # A revocation that is in progress ends first.
+    if member_id in draft.volatile.revoking_ids and before.state is not MemberState.UNREVOKED:
+        draft.update_volatile(revoking_ids=draft.volatile.revoking_ids - {member_id})
+        current = revocation_of_all(before, owned) or next_tasks(group, member_id, owned)
+    else:
+        current = next_tasks(group, member_id, owned)
     if current != before:
         draft.write(CURRENT, current, member_id)
         if current.state is MemberState.UNREVOKED:

@@ -8,7 +8,7 @@ reconcile.py  reconciliation                   records.py    stored records
 
 from __future__ import annotations
 
-from pykbroker.core.groups.commands import CommandForGroup, MemberTimedOut, SessionExpired
+from pykbroker.core.groups.commands import CommandForGroup, MemberTimedOut, RevokeAll, SessionExpired
 from pykbroker.core.groups.membership import JOIN_EPOCH
 from pykbroker.core.groups.modern_manager import ModernGroupManager
 from pykbroker.core.groups.streams.assignor import STICKY
@@ -36,11 +36,15 @@ class StreamsGroupManager(ModernGroupManager[StreamsGroup, Volatile, StreamsRule
     read_commands = (DescribeStreamsGroup,)
 
     @staticmethod
-    def handle(draft: Draft, command: CommandForGroup) -> StreamsHeartbeatResult | None:
+    def handle(draft: Draft, command: CommandForGroup) -> StreamsHeartbeatResult | ErrorCode | None:
         if isinstance(command, StreamsHeartbeat):
             return heartbeat(draft, command) if command.epoch >= JOIN_EPOCH else leave(draft, command)
         if isinstance(command, UpdateTopologyDescription):
             return update_description(draft, command)
+        if isinstance(command, RevokeAll):
+            draft.update_volatile(revoking_ids=frozenset(draft.group.members))
+            draft.bump_epoch()
+            return ErrorCode.NONE
         if isinstance(command, FirstAssignmentDue):
             draft.update_volatile(is_delayed=False)
             if draft.group.members and draft.volatile.configured is not None:

@@ -57,6 +57,13 @@ def next_tasks(group: StreamsGroup, member_id: str, owned: Owned) -> CurrentTask
     return CurrentTasks(target_epoch, current.epoch, state, assigned)
 
 
+def revocation_of_all(current: CurrentTasks, owned: Owned) -> CurrentTasks | None:
+    """Return the state in which a member must revoke all of its tasks, or None if it owns none."""
+    if current.assigned.is_empty or not may_own_any(owned, current.assigned):
+        return None
+    return current._replace(state=MemberState.UNREVOKED, assigned=AssignedTasks(), revoking=current.assigned)
+
+
 class TaskDiff(NamedTuple):
     """The difference between a member's tasks and its target.
 

@@ -11,6 +11,7 @@ from pykbroker.core.groups.commands import (
     DeleteGroup,
     ListGroups,
     OffsetToCommit,
+    RevokeAll,
     ValidateOffsetFetch,
 )
 from pykbroker.core.groups.consumer.commands import ConsumerHeartbeat
@@ -44,6 +45,18 @@ def test_task_is_reassigned_only_after_revocation() -> None:
     assert second.active_partitions == [1 - kept[0]]
     assert driver.streams_state() == "Stable"
     assert first.heartbeat().tasks is None
+
+
+def test_injected_rebalance_revokes_all_tasks_and_assigns_them_again() -> None:
+    driver = StreamsGroupDriver()
+    thread = StreamThread(driver, "only")
+    thread.join()
+    driver.call(RevokeAll("streams", GROUP))
+    thread.heartbeat()
+    assert (thread.active_partitions, driver.streams_state()) == ([], "Reconciling")
+    thread.heartbeat()  # This confirms the revocation.
+    thread.heartbeat()
+    assert (thread.active_partitions, driver.streams_state()) == ([0, 1], "Stable")
 
 
 def test_member_that_misses_the_revocation_timeout_is_removed() -> None:
