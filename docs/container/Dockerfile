@@ -14,7 +14,8 @@ COPY --from=build /wheels /wheels
 COPY docs/container/kafka_scripts.sh ./
 RUN pip install --no-cache-dir /wheels/gssapi-*.whl "$(echo /wheels/pykbroker-*.whl)[auth,conformance,kerberos,registry]" && sh kafka_scripts.sh
 # The container may run as any user.
-RUN useradd --uid 1000 --gid 0 --no-create-home pykbroker && chmod 1777 /src /opt/kafka/config /opt/bitnami/kafka/config /opt/bitnami/kafka/config/certs
+RUN useradd --uid 1000 --gid 0 --no-create-home pykbroker && mkdir /var/lib/pykbroker-container \
+  && chmod 1777 /var/lib/pykbroker-container /src /opt/kafka/config /opt/bitnami/kafka/config /opt/bitnami/kafka/config/certs
 # A server that is started as root takes over its data directories, which may be root's, and then becomes this user before
 # it opens a port. With `docker run --user 1000:0` or Kubernetes' runAsUser, nothing runs as root.
 ENV PYKBROKER_RUN_AS=1000:0

@@ -3,9 +3,9 @@
 services:
   kafka:
     build: {context: ../.., dockerfile: docs/container/Dockerfile}
-    # The control port has no authentication. With it, the data is in memory, and a restart loses it.
+    # The control port has no authentication.
     command: --control 0.0.0.0:9090
-    # To keep the data, remove `command` above, and also uncomment the next line.
+    # The data lasts until the container is removed. To keep it longer, uncomment the next line.
     # volumes: ["data:/var/lib/kafka/data"]
     ports: ["127.0.0.1:9092:19092", "127.0.0.1:9090:9090"]
     environment:

@@ -1,6 +1,6 @@
 """`pykbroker container ...`: the entry point of the image in docs/container.
 
-no arguments, or only options         `pykbroker serve` if there is a place for the data, or else `dev` with a control port;
+no arguments, or only options         `pykbroker serve` if there is a volume, or else `dev` with a control port and on disk;
                                       `registry` or `zookeeper` in their containers
 confluent-run                         the start script of Confluent's images: `pykbroker serve`, `registry` or `zookeeper`
 pykbroker serve, kafka-topics --list  that command, in this process, which receives the signals of `docker stop`
@@ -16,23 +16,33 @@ import shutil
 from collections.abc import Sequence
 
 DEV = ("dev", "--control", "127.0.0.1:9090")
-DEV_OPTIONS = ("--console", "--control", "--env-file", "--kerberos", "--port", "--records")
+DEV_OPTIONS = (
+    *("--console", "--control", "--env-file", "--kerberos", "--port"),
+    *("--records", "--records-as", "--key-column", "--key-separator", "--partitioner"),
+    *("--compose", "--image-family", "--profile", "--service", "--skip"),
+)
 """The options that `serve` lacks."""
 BROKER_VARIABLES = ("KAFKA_LISTENERS", "KAFKA_ADVERTISED_LISTENERS", "KAFKA_CFG_LISTENERS")
 
 
 def container_arguments(given: Sequence[str]) -> Sequence[str]:
     """Return the arguments for `pykbroker`. If they name another program, replace this process with it."""
-    from pykbroker.config.image_variables import ENTRY_POINT  # noqa: PLC0415
+    from pykbroker.config.image_variables import ENTRY_POINT, KEEPS_DATA  # noqa: PLC0415
 
     arguments = select_command(given)
     if arguments and arguments[0] in ("dev", "serve"):
         os.environ[ENTRY_POINT] = "1"
+    if not names_command(given):
+        os.environ[KEEPS_DATA] = "1"
     return arguments
 
 
+def names_command(given: Sequence[str]) -> bool:
+    return bool(given) and not given[0].startswith("-")
+
+
 def select_command(given: Sequence[str]) -> Sequence[str]:
-    if not given or given[0].startswith("-"):
+    if not names_command(given):
         return [*(service_command() or broker_command(given)), *given]
     if given[0] == "confluent-run":
         return [*(service_command() or ["serve"]), *given[1:]]

@@ -10,13 +10,26 @@ import click
 
 from pykbroker import program_log
 from pykbroker.cli.command_tree import command
-from pykbroker.cli.options import integer_range, option
-from pykbroker.cli.server_options import EMULATE, KERBEROS, RACES, READY_FD, RECORDS, with_emulation
+from pykbroker.cli.options import integer_range, option, options
+from pykbroker.cli.records_options import RecordsOptions
+from pykbroker.cli.server_options import (
+    COMPOSE,
+    EMULATE,
+    IMAGE_FAMILIES,
+    KERBEROS,
+    PROFILES,
+    RACES,
+    READY_FD,
+    SERVICES,
+    reject_with_compose,
+    with_emulation,
+)
 from pykbroker.console.listener import DEFAULT_PORT, ConsoleListener
 from pykbroker.errors import StartError
 from pykbroker.machine.localhost import LOCALHOST
 from pykbroker.program_log import LEVELS
-from pykbroker.testing.control_port.dev import DevPlan, run
+from pykbroker.testing.broker import HOST
+from pykbroker.testing.control_port.dev import ConsoleAccess, DevPlan, run
 from pykbroker.text.addresses import parse_host_port
 
 if TYPE_CHECKING:
@@ -27,7 +40,7 @@ if TYPE_CHECKING:
 PORT = integer_range(0, 65535)
 
 
-def validate_address(context: click.Context, option: click.Parameter, value: str | None) -> str | None:
+def validate_address(context: click.Context, parameter: click.Parameter, value: str | None) -> str | None:
     try:
         parse_host_port(value or "0", host=LOCALHOST)
     except ValueError as error:
@@ -39,6 +52,7 @@ def validate_address(context: click.Context, option: click.Parameter, value: str
     "pykbroker dev",
     "pykbroker dev --control",
     "pykbroker dev --records orders=orders.jsonl",
+    "pykbroker dev --compose docker-compose.yml --data-dir kafka-data",
     "pykbroker dev --set num.partitions=3",
 )
 def dev(
@@ -64,12 +78,17 @@ def dev(
         callback=validate_address,
     ),
     data_dir: str | None = option("DIR", "Store the data in this directory instead of in memory."),
-    records: tuple[str, ...] = RECORDS,
+    loading: RecordsOptions = options(RecordsOptions),
     sets: tuple[str, ...] = option("--set NAME=VALUE", "Set a Kafka setting."),
     config: str | None = option("FILE", "Read settings from a server.properties."),
     env_files: tuple[str, ...] = option(
-        "--env-file FILE", "Read KAFKA_* environment variables from this file."
+        "--env-file FILE", "Read KAFKA_* settings from this file; with --compose, read it instead of .env."
     ),
+    compose_files: tuple[str, ...] = COMPOSE,
+    profiles: tuple[str, ...] = PROFILES,
+    services: tuple[str, ...] = SERVICES,
+    skipped: tuple[str, ...] = option("--skip NAME", "Do not start this service."),
+    image_families: tuple[str, ...] = IMAGE_FAMILIES,
     emulate: str | None = EMULATE,
     races: bool = RACES,
     kerberos: str | None = KERBEROS,
@@ -80,16 +99,63 @@ def dev(
 
     With --control, `pykbroker fault` can inject faults into it.
     """
+    if compose_files:
+        reject_with_compose({"--port": port, "--config": config, "--kerberos": kerberos})
+    elif profiles or services or skipped or image_families:
+        raise click.UsageError("--profile, --service, --skip and --image-family need --compose FILE.")
+
     gc.disable()  # until the broker is ready, as in `serve`
     program_log.configure(log_level)
     sets = with_emulation(sets, emulate, races)
+    if compose_files:
+        from pykbroker.run import command as running  # noqa: PLC0415
+
+        compose_plan = running.RunPlan(
+            command=(),
+            schema_registry=loopback_port("--schema-registry", schema_registry),
+            control=loopback_port("--control", control),
+            sets=sets,
+            env_files=env_files,
+            compose_files=compose_files,
+            profiles=profiles,
+            services=services,
+            skipped=skipped,
+            image_families=image_families,
+            ready_fd=ready_fd,
+            records=loading.records,
+            record_form=loading.form(),
+            data_dir=data_dir,
+            open_console=partial(open_console, console),
+        )
+        return running.run(compose_plan)
     plan = DevPlan(
-        port, control, sets, data_dir, ready_fd, schema_registry, config, env_files, kerberos, records
+        port,
+        control,
+        sets,
+        data_dir,
+        ready_fd,
+        schema_registry,
+        config,
+        env_files,
+        kerberos,
+        loading.records,
+        loading.form(),
     )
     return run(plan, partial(open_console, console))
 
 
-def open_console(address: str | None, broker: Broker, pool: BrokerPool | None) -> str:
+def loopback_port(name: str, address: str | None) -> int | None:
+    if address is None:
+        return None
+    host, port = parse_host_port(address, host=LOCALHOST)
+    if host not in (LOCALHOST, HOST):
+        raise click.UsageError(
+            f"with --compose, {name} takes only a port, because all services listen on loopback."
+        )
+    return port
+
+
+def open_console(address: str | None, broker: Broker, pool: BrokerPool | None, access: ConsoleAccess) -> str:
     """Open the console's port and return its URL. The console itself is imported at the first request."""
 
     @cache
@@ -99,11 +165,11 @@ def open_console(address: str | None, broker: Broker, pool: BrokerPool | None) -
         from pykbroker.console.routes import ConsoleApi  # noqa: PLC0415
 
         schemas = None
-        if broker.has_schema_registry:
+        if (registry_url := access.registry_url()) is not None:
             from pykbroker.registry.values.client import RegistryClient  # noqa: PLC0415
 
-            schemas = RegistryClient(broker.schema_registry_url, keeps_ids=False)
-        clusters = ClientPool(broker.bootstrap_servers, ClientSettings(broker.client_settings("java")))
+            schemas = RegistryClient(registry_url, keeps_ids=False)
+        clusters = ClientPool(access.bootstrap_servers, ClientSettings(access.client_settings()))
         return ConsoleApi(clusters, broker.requests, may_write=True, additional_brokers=pool, schemas=schemas)
 
     # The console shows what authenticated clients have sent, so it then requires a token.

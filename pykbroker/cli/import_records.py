@@ -75,7 +75,9 @@ def import_records(
     encodings = {field: encoding for field, encoding in given.items() if encoding}
     if is_table and encodings:
         raise CommandError("--table stores the cells as text, so it takes no encoding", exit_code=2)
-    options = ImportOptions(is_table, key_column, encodings, csv_escape)
+    options = ImportOptions(
+        is_table=is_table, key_column=key_column, encodings=encodings, csv_escape=csv_escape
+    )
     writer = RecordWriter(cluster, topic, CODECS.index(compression))
     tails = {} if append else read_tails(cluster, topic)
     if tails and not resume and not dry_run:

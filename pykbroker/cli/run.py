@@ -8,8 +8,20 @@ import click
 
 from pykbroker import program_log
 from pykbroker.cli.command_tree import command
-from pykbroker.cli.options import argument, flag, integer_range, option
-from pykbroker.cli.server_options import EMULATE, KERBEROS, RACES, READY_FD, RECORDS, with_emulation
+from pykbroker.cli.options import argument, flag, integer_range, option, options
+from pykbroker.cli.records_options import RecordsOptions
+from pykbroker.cli.server_options import (
+    COMPOSE,
+    EMULATE,
+    IMAGE_FAMILIES,
+    KERBEROS,
+    PROFILES,
+    RACES,
+    READY_FD,
+    SERVICES,
+    reject_with_compose,
+    with_emulation,
+)
 from pykbroker.machine.unix_sockets import HAS_UNIX_SOCKETS
 from pykbroker.processes.foreground import exit_by_interrupt
 from pykbroker.program_log import LEVELS
@@ -49,7 +61,7 @@ def run(
     exports: tuple[str, ...] = option(
         "--export NAME", "Also export the brokers' address as this environment variable."
     ),
-    records: tuple[str, ...] = RECORDS,
+    loading: RecordsOptions = options(RecordsOptions),
     emulate: str | None = EMULATE,
     races: bool = RACES,
     kerberos: str | None = KERBEROS,
@@ -58,19 +70,13 @@ def run(
     env_files: tuple[str, ...] = option(
         "--env-file FILE", "Read KAFKA_* settings from this file; with --compose, read it instead of .env."
     ),
-    compose_files: tuple[str, ...] = option(
-        "--compose FILE",
-        "Start the Kafka, ZooKeeper, Schema Registry and Redpanda services of a compose file. Repeat it to merge files.",
-    ),
-    profiles: tuple[str, ...] = option("--profile NAME", "Enable a profile of the compose file."),
-    services: tuple[str, ...] = option("--service NAME", "Start only this service and its dependencies."),
+    compose_files: tuple[str, ...] = COMPOSE,
+    profiles: tuple[str, ...] = PROFILES,
+    services: tuple[str, ...] = SERVICES,
     skipped: tuple[str, ...] = option(
         "--skip NAME", "Do not start this service; with --docker, run nothing for this image."
     ),
-    image_families: tuple[str, ...] = option(
-        "--image-family IMAGE=FAMILY[:TAG]",
-        "Treat an image or a service like a known image, such as corp/kafka=confluent:7.6.",
-    ),
+    image_families: tuple[str, ...] = IMAGE_FAMILIES,
     docker: bool = flag(
         "Act as a Docker engine for Testcontainers, `docker` and `docker compose`, which then start the brokers."
     ),
@@ -100,7 +106,7 @@ def run(
         given_text = {
             "--config": config,
             "--export": exports,
-            "--records": records,
+            "--records": loading.records,
             "--env-file": env_files,
             "--compose": compose_files,
         }
@@ -114,16 +120,9 @@ def run(
     elif forward_to is not None:
         raise click.UsageError("--forward-to needs --docker.")
     elif compose_files:
-        for name, value in {
-            "--brokers": brokers,
-            "--port": port,
-            "--config": config,
-            "--kerberos": kerberos,
-        }.items():
-            if value is not None:
-                raise click.UsageError(
-                    f"{name} cannot be used with --compose, because the file defines the brokers."
-                )
+        reject_with_compose(
+            {"--brokers": brokers, "--port": port, "--config": config, "--kerberos": kerberos}
+        )
     elif profiles or services:
         raise click.UsageError("--profile and --service need --compose FILE.")
     elif skipped or image_families:
@@ -155,7 +154,8 @@ def run(
         forward_to=forward_to,
         ready_fd=ready_fd,
         kerberos=kerberos,
-        records=records,
+        records=loading.records,
+        record_form=loading.form(),
     )
     try:
         return running.run(plan)

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
+
+import click
 
 from pykbroker.cli.options import Options, declarations, flag, option
 
@@ -15,9 +17,15 @@ KERBEROS = option(
     "Require Kerberos, with a private KDC that has these users. Without USER, one named tester.",
     bare_value="tester",
 )
-RECORDS = option(
-    "--records [TOPIC=]PATH",
-    "Load this file into the topic at startup; may be repeated. A folder loads each file into the topic of its name.",
+COMPOSE = option(
+    "--compose FILE",
+    "Start the Kafka, ZooKeeper, Schema Registry and Redpanda services of a compose file. Repeat it to merge files.",
+)
+PROFILES = option("--profile NAME", "Enable a profile of the compose file.")
+SERVICES = option("--service NAME", "Start only this service and its dependencies.")
+IMAGE_FAMILIES = option(
+    "--image-family IMAGE=FAMILY[:TAG]",
+    "Treat an image or a service like a known image, such as corp/kafka=confluent:7.6.",
 )
 RACES = flag(
     "For tests: make Kafka's races happen every time, to find missing waits (`pykbroker manual races`)."
@@ -67,6 +75,15 @@ class ServeOptions(Options):
 
 
 SERVE_HELP = {name: declared.kwargs["help"] for name, _, declared in declarations(ServeOptions)}
+
+
+def reject_with_compose(options: Mapping[str, object]) -> None:
+    """Raise a usage error if one of these options, by name, was given."""
+    for name, value in options.items():
+        if value is not None:
+            raise click.UsageError(
+                f"{name} cannot be used with --compose, because the file defines the brokers."
+            )
 
 
 def with_emulation(sets: Sequence[str], version: str | None, races: bool) -> tuple[str, ...]:

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Collection, Iterator, Mapping, Sequence
-from itertools import repeat
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from itertools import groupby, repeat
 from operator import attrgetter
 from typing import Any, NamedTuple
 
@@ -26,6 +26,7 @@ class RecordChunk(NamedTuple):
         batch: The same records as an encoded batch that a broker accepts.
         is_append_time: The timestamps are of type LogAppendTime.
         is_aborted: The records belong to an uncommitted transaction and must not be written.
+        topic: The topic that the records name, if the reader was asked to keep the topics apart.
     """
 
     partition: int | None
@@ -35,6 +36,7 @@ class RecordChunk(NamedTuple):
     batch: bytes | None = None
     is_append_time: bool = False
     is_aborted: bool = False
+    topic: str | None = None
 
     @property
     def size(self) -> int:
@@ -67,18 +69,28 @@ def estimated_size(record: Record) -> int:
 def chunks_of_columns(
     partitions: Sequence[int | None], timestamp_types: Sequence[str], columns: Sequence[Sequence[Any]]
 ) -> list[RecordChunk]:
-    """Return one chunk for each partition. `columns` has a sequence for each field of a Record."""
+    """Return the chunks of some rows. `columns` has a sequence for each field of a Record."""
     # This creates the records twice as fast as calling the class.
     records = map(tuple.__new__, repeat(Record), zip(*columns, strict=True))
-    by_partition: dict[int | None, list[Any]] = defaultdict(list)
-    for partition, record in zip(partitions, records, strict=True):
-        by_partition[partition].append(record)
-
     append_time_partitions = set()
     if LOG_APPEND_TIME in timestamp_types:
         rows = zip(partitions, timestamp_types, strict=True)
         append_time_partitions = {partition for partition, kind in rows if kind == LOG_APPEND_TIME}
-    return list(to_chunks(by_partition, append_time_partitions))
+    return list(ordered_chunks(zip(partitions, records, strict=True), append_time_partitions))
+
+
+def ordered_chunks(
+    rows: Iterable[tuple[int | None, Any]], append_time_partitions: Collection[int | None]
+) -> Iterator[RecordChunk]:
+    """Group pairs of a partition and a record into chunks, so that each partition gets its records in the order of the rows.
+
+    A record without a partition can end in any of them. So no chunk reaches across a change between the two kinds of row.
+    """
+    for _, run in groupby(rows, lambda row: row[0] is None):
+        by_partition: dict[int | None, list[Record]] = defaultdict(list)
+        for partition, record in run:
+            by_partition[partition].append(record)
+        yield from to_chunks(by_partition, append_time_partitions)
 
 
 def to_chunks(

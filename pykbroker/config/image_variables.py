@@ -60,6 +60,10 @@ VOLUMES = {
 """The usual mount points of a data volume, each with the image's log directory in it."""
 
 ENTRY_POINT = "PYKBROKER_ENTRY_POINT"
+KEEPS_DATA = "PYKBROKER_KEEPS_DATA"
+"""The entry point sets it if the container's command does not name `pykbroker dev`, which keeps its data in memory."""
+CONTAINER_DATA_DIR = "/var/lib/pykbroker-container"
+"""The data directory of such a container without a volume. It must not be one of the mount points below."""
 OWN_IMAGE_VOLUMES = {
     "/var/lib/kafka": "/var/lib/kafka/data",
     "/tmp/kraft-combined-logs": "/tmp/kraft-combined-logs",

@@ -1,4 +1,4 @@
-"""`pykbroker run`: start a stack, run a command against it, and stop the stack."""
+"""`pykbroker run`: start a stack, run a command against it, and stop the stack. `dev --compose` has no command."""
 
 from __future__ import annotations
 
@@ -11,8 +11,11 @@ from collections.abc import Mapping, Sequence
 from contextlib import ExitStack, suppress
 from typing import TYPE_CHECKING, NamedTuple
 
+from pykbroker.config.data_directory import ignored_by_git
+from pykbroker.config.paths import from_data_dir
 from pykbroker.containers.spec import HOST, StackSpec, spec_of_options
 from pykbroker.errors import ExitCode, StartError
+from pykbroker.machine.files import DiskFiles
 from pykbroker.processes.foreground import Outcome, run_in_foreground
 from pykbroker.processes.ready_notification import print_status, report_ready
 from pykbroker.processes.this_process import exit_code_queue, raise_open_files_limit
@@ -21,7 +24,13 @@ from pykbroker.registry.settings import reject_security_variables
 from pykbroker.run.application_variables import application_variables
 from pykbroker.testing.cluster import inter_broker_settings
 from pykbroker.testing.control_port.control import ControlPort
-from pykbroker.testing.control_port.dev import load_settings, read_environment, read_records_option
+from pykbroker.testing.control_port.dev import (
+    ConsoleAccess,
+    load_settings,
+    read_environment,
+    read_records_option,
+)
+from pykbroker.testing.data.record_form import RecordForm
 from pykbroker.testing.kerberos_option import kerberos_security, write_client_files
 from pykbroker.testing.security import Security
 from pykbroker.testing.stack.running import Stack
@@ -30,6 +39,8 @@ from pykbroker.testing.stack.setup import run_setup
 if TYPE_CHECKING:
     from pykbroker.containers.planning.plan import Plan
     from pykbroker.testing.broker import Broker
+    from pykbroker.testing.control_port.dev import OpenConsole
+    from pykbroker.testing.stack.broker import StackBroker
 
 BOOTSTRAP_VARIABLES = (
     "KAFKA_BOOTSTRAP_SERVERS",
@@ -66,6 +77,9 @@ class RunPlan(NamedTuple):
     forward_to: str | None = None
     kerberos: str | None = None
     records: Sequence[str] = ()
+    record_form: RecordForm = RecordForm()
+    data_dir: str | None = None  # `dev --compose` sets these two.
+    open_console: OpenConsole | None = None
 
 
 def report(line: str, prefix: str = "pykbroker: ") -> None:
@@ -91,14 +105,21 @@ def run(plan: RunPlan) -> int:
     spec, security = (compose.spec, Security()) if compose else _options_spec(plan)
     if plan.schema_registry is not None:
         spec.clusters[0].add_registry(plan.schema_registry)
-    load_records = read_records_option(plan.records)
+    load_records = read_records_option(
+        plan.records, plan.record_form, is_persistent=plan.data_dir is not None
+    )
     with ExitStack() as cleanup:
         cleanup.callback(security.hold_environment())
-        stack = Stack(spec)
+        data_dir = None
+        if plan.data_dir is not None:
+            (data_dir,) = from_data_dir(plan.data_dir).parents
+            cleanup.enter_context(ignored_by_git(DiskFiles(), data_dir))
+        stack = Stack(spec, data_dir)
         cleanup.callback(stack.stop)
         if compose is not None:
             run_setup(compose, stack)
-        load_records(stack.brokers[spec.clusters[0].brokers[0].name])
+        first_broker = stack.brokers[spec.clusters[0].brokers[0].name]
+        load_records(first_broker)
         variables = dict.fromkeys((*BOOTSTRAP_VARIABLES, *plan.exports), stack.bootstrap_servers)
         if stack.registry_urls:
             variables[REGISTRY_VARIABLE] = stack.registry_urls.get("") or next(
@@ -110,14 +131,18 @@ def run(plan: RunPlan) -> int:
             stack.addresses.append(("Kerberos variables", script))
         control = None
         if plan.control is not None:
-            control = cleanup.enter_context(_open_control(stack, spec, plan.control))
+            control = cleanup.enter_context(_open_control(stack, first_broker, plan.control))
             variables[CONTROL_VARIABLE] = control.url
+        if plan.open_console is not None:
+            access = _console_access(first_broker, variables.get(REGISTRY_VARIABLE))
+            url = plan.open_console(first_broker, control.pool if control else None, access)
+            stack.addresses.append(("console", url))
         for broker in stack.brokers.values():
             broker.reset_races()
         gc.freeze()
         gc.enable()
         if not plan.command:
-            return _serve(stack, plan.ready_fd)
+            return _serve(stack, plan)
         report_ready(plan.ready_fd, stack.bootstrap_servers)
         outcome = _run_command(plan.command, os.environ | variables)
         was_rejected = any(broker.has_rejected_clients for broker in stack.brokers.values())
@@ -252,23 +277,30 @@ def _compose_plan(plan: RunPlan) -> Plan:
     return compose
 
 
-def _open_control(stack: Stack, spec: StackSpec, port: int) -> ControlPort:
+def _console_access(broker: StackBroker, registry_url: str | None) -> ConsoleAccess:
+    """The console has the broker's own credentials, as the setup commands do."""
+    port, settings = broker.own_client_settings() or (broker.listeners[0].port, {})
+    host = "localhost" if settings.get("security.protocol", "").endswith("SSL") else HOST
+    return ConsoleAccess(f"{host}:{port}", lambda: settings, lambda: registry_url)
+
+
+def _open_control(stack: Stack, first_broker: StackBroker, port: int) -> ControlPort:
     """The control port addresses the first broker. If there are several, each is also available at /brokers/NAME."""
-    control = ControlPort(stack.brokers[spec.clusters[0].brokers[0].name], port)
+    control = ControlPort(first_broker, port)
     if len(stack.brokers) > 1:
         control.pool.permanent = stack.brokers
     stack.addresses.append(("control port", control.url))
     return control
 
 
-def _serve(stack: Stack, ready_fd: int | None) -> int:
+def _serve(stack: Stack, plan: RunPlan) -> int:
     raise_open_files_limit()
     with exit_code_queue() as exit_codes:
-        print_status(f"pykbroker is ready on {stack.bootstrap_servers}; data in memory")
+        print_status(f"pykbroker is ready on {stack.bootstrap_servers}; data in {plan.data_dir or 'memory'}")
         width = max(len(name) for name, _ in stack.addresses)
         for name, address in stack.addresses:
             print_status(f"  {name:{width}}  {address}")
-        report_ready(ready_fd, stack.bootstrap_servers)
+        report_ready(plan.ready_fd, stack.bootstrap_servers)
 
         def exit_when_it_ends(broker: Broker) -> None:
             broker.wait()

@@ -115,11 +115,12 @@ class Broker(DataApi):
         ValueError: `sasl` or `users` is invalid.
     """
 
-    _network: Network | None = None  # Subclasses may override these five.
+    _network: Network | None = None  # Subclasses may override these six.
     _has_default_host = False  # The user has not chosen the first listener's host.
     _has_loaded_settings = False  # A command has already resolved them, as `serve` does.
     _memory_paths = IN_MEMORY
     _memory_disk: MemoryDisk | None = None
+    _disk_paths: DataPaths | None = None  # None keeps the data in memory.
 
     @suspend_patches()
     def __init__(
@@ -154,7 +155,8 @@ class Broker(DataApi):
         if logging.getLogger("pykbroker").propagate:
             for warning in (*missing_authorizer_warnings(given), *security_warnings(config, self._settings)):
                 get_logger(__name__).warning("%s", warning)
-        self._data_dir = data_dir
+        if data_dir is not None:
+            self._disk_paths = from_data_dir(data_dir)
         self._has_fixed_port = any(each.port for each in broker_listeners(config))
         self.requests = Requests()
         self.faults = Faults(self.requests)
@@ -204,12 +206,12 @@ class Broker(DataApi):
             self._check_expiry,
         )
         files: MemoryDisk | DiskFiles
-        if self._data_dir is None:
+        if self._disk_paths is None:
             files = self._memory_disk or MemoryDisk(now_ms=time.now_ms)
             paths = self._memory_paths
         else:
             files = DiskFiles()
-            paths = from_data_dir(self._data_dir)
+            paths = self._disk_paths
         wrappers = (  # Innermost first.
             self._consumers.wrap_handler,
             self._isolation.wrap_handler,  # A fault can delay a request until the next test.
@@ -229,7 +231,14 @@ class Broker(DataApi):
             has_default_host=self._has_default_host,
         )
         self._loop = LoopThread(self._supervisor.run, time, self._thread)
-        self._node = Node(self._supervisor, self._loop, self._cluster_key(), self.expire_session, self.faults)
+        self._node = Node(
+            self._supervisor,
+            self._loop,
+            self._cluster_key(),
+            self.expire_session,
+            self.faults,
+            self._connected.is_connected,
+        )
         self.faults.attach(self._router)
         self._initial_configs = self._server.metadata.image.configs
 

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, ClassVar
 from unittest import TestCase
 
 from pykbroker.testing.broker import Broker
+from pykbroker.testing.mistakes import report_nothing_checked
 
 if TYPE_CHECKING:
     Base = TestCase
@@ -49,5 +50,5 @@ class KafkaMixin(Base):
             self.enterContext(harness.testing(self.id()))
         harness.hand_over()
         self.addCleanup(harness.issue_warnings, None)
-        self.addCleanup(self.kafka_broker.warn_of_mistakes)
+        self.addCleanup(self.kafka_broker.warn_of_mistakes, report_nothing_checked)
         super().setUp()

@@ -6,7 +6,7 @@ import os
 from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
 from types import EllipsisType, TracebackType
-from typing import TYPE_CHECKING, Literal, Self, overload
+from typing import TYPE_CHECKING, Any, Literal, Self, overload
 
 from pykbroker.core.cluster.topics import OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC, is_internal
 from pykbroker.errors import ApiError
@@ -25,10 +25,13 @@ from pykbroker.testing.data.contents import (
     existing_names,
 )
 from pykbroker.testing.data.propagation import wait_until_settled
+from pykbroker.testing.data.record_form import RecordForm, partition_of_key
 from pykbroker.testing.mistakes import warn
 from wire.errors import ErrorCode
 
 if TYPE_CHECKING:
+    from pykbroker.registry.values.client import RegistryClient
+    from pykbroker.registry.values.exact_json import Json
     from pykbroker.testing.data.decoded import DecodedRecord
     from pykbroker.testing.fault_injection.faults import Faults
     from pykbroker.testing.security import Security
@@ -78,13 +81,13 @@ class DataApi:
         injectors = dict.fromkeys((self.faults, *(node.faults for node in self._router.targets())))
         return [mistake for each in injectors for mistake in each._checks.run()]
 
-    def warn_of_mistakes(self) -> None:
-        """Issue a warning for each result of `find_mistakes`.
+    def warn_of_mistakes(self, report: Callable[[str, tuple[str, int]], None] = warn) -> None:
+        """Report each result of `find_mistakes`.
 
         :meta private:
         """
         for message, location in self.find_mistakes():
-            warn(message, location)
+            report(message, location)
 
     # --- topics
 
@@ -168,13 +171,16 @@ class DataApi:
     def produce(
         self,
         topic: str,
-        *values: Data,
-        value: Data | EllipsisType = ...,
-        key: Data = None,
+        *values: Data | Json,
+        value: Data | Json | EllipsisType = ...,
+        key: Data | Json = None,
         headers: Headers = (),
-        partition: int = 0,
+        partition: int | None = None,
         partitioner: Literal["murmur2", "crc32"] | None = None,
         timestamp_ms: int | None = None,
+        encoded: bool = False,
+        schema: str | os.PathLike[str] | None = None,
+        key_schema: str | os.PathLike[str] | None = None,
     ) -> int:
         """Append one record per value, wait until they are committed, and return the offset of the first.
 
@@ -184,9 +190,16 @@ class DataApi:
             *values: Bytes, strings (encoded as UTF-8) or None. The same types apply to `key` and to header values.
             value: A single value, in place of `values`.
             headers: A mapping, or a sequence of (name, value) pairs.
+            partition: The default is 0. For a key in a topic with several partitions, that causes a `KafkaTestWarning`,
+                because the application's records with that key may be in another one.
             partitioner: Choose the partition by the hash of the key, in place of `partition`. "murmur2" is the default
                 of the Java client, kafka-python and aiokafka, and "crc32" that of confluent-kafka and librdkafka.
             timestamp_ms: Milliseconds since the Unix epoch. The default is the broker's current time.
+            encoded: The values are JSON values, such as `{"id": 7}`. Encode them with the latest schema of `TOPIC-value`
+                in the broker's schema registry, and the key with that of `TOPIC-key` if it exists. A value that does not
+                fit raises ValueError.
+            schema: Register this .avsc, .json or .proto file for the values. It implies `encoded`.
+            key_schema: The same for the key.
         """
         __tracebackhide__ = True
         if not isinstance(value, EllipsisType):
@@ -198,25 +211,62 @@ class DataApi:
                 'no value was given: pass one or more after the topic, as in produce("orders", "a book")'
             )
         check_type(int, partition=partition, timestamp_ms=timestamp_ms)
-        key_bytes = contents.as_bytes(key)
-        encoded_values = [*map(contents.as_bytes, values)]
-        encoded_headers = contents.as_headers(headers)
-        key_hash = None if partitioner is None else contents.hash_key(partitioner, key_bytes, partition)
         if is_internal(topic):  # The coordinators would not see such records, or could not parse them.
             raise ApiError(
                 ErrorCode.INVALID_TOPIC_EXCEPTION, f"{topic} is internal: only the broker writes to it"
             )
-        router = self._router
-        if topic not in router.image().topics:
+
+        if encoded or schema is not None or key_schema is not None:
+            from pykbroker.testing.data.encoded import encode_all  # noqa: PLC0415
+
+            source = self._registry_client()
+            if encoded or schema is not None:
+                values = tuple(encode_all(source, topic, "value", values, schema))
+            if key is not None and (key_schema is not None or source.has_subject(f"{topic}-key")):
+                (key,) = encode_all(source, topic, "key", [key], key_schema)
+        key_bytes = contents.as_bytes(key)
+        value_bytes = [*map(contents.as_bytes, values)]
+        encoded_headers = contents.as_headers(headers)
+        if partitioner is not None:
+            contents.check_partitioned(partitioner, key_bytes, partition)
+
+        if topic not in self._router.image().topics:
             self._create(contents.ensure_topic, topic)
-        if key_hash is not None:
-            partition = key_hash % len(router.image().topics[topic].partitions)
+        if partition is None or partitioner is not None:
+            partition = self._choose_partition(topic, key_bytes, partitioner)
         # The append is never repeated, because a failure could come after the records were written.
         return self._leader(topic, partition).run(
-            contents.produce, topic, encoded_values, key_bytes, encoded_headers, partition, timestamp_ms
+            contents.produce, topic, value_bytes, key_bytes, encoded_headers, partition, timestamp_ms
         )
 
-    def load(self, topic: str, path: str | os.PathLike[str]) -> int:
+    def _choose_partition(self, topic: str, key: bytes | None, partitioner: str | None) -> int:
+        __tracebackhide__ = True
+        count = len(self._router.image().topics[topic].partitions)
+        if key is None or count == 1:
+            return 0
+        if partitioner is not None:
+            return partition_of_key(partitioner, key, count)
+        warn(
+            f"produce() writes a key to partition 0 of the {count} in {topic}, where the application's records with that"
+            ' key may not be; give partition=, partitioner="crc32" for confluent-kafka, or partitioner="murmur2"'
+        )
+        return 0
+
+    def _registry_client(self) -> RegistryClient:
+        from pykbroker.testing.data.decoded import registry_client  # noqa: PLC0415
+
+        return registry_client(self.schema_registry_url, self._security)
+
+    def load(
+        self,
+        topic: str,
+        path: str | os.PathLike[str],
+        *,
+        form: Literal["records", "lines", "table"] = "records",
+        key_separator: str | None = None,
+        key_column: str | None = None,
+        partitioner: Literal["murmur2", "crc32"] = "murmur2",
+    ) -> int:
         """Append the records of a file, wait until they are committed, and return their number.
 
         A missing topic is created with the partitions that the file needs. If the file has timestamps in the past, the
@@ -224,15 +274,22 @@ class DataApi:
         Kafka's errors are raised as `ApiError`.
 
         Args:
-            path: Anything that `pykbroker import` reads, such as lines of `{"key": "42", "value": {"id": 42}}`.
+            form: "records" is anything that `pykbroker import` reads, such as lines of `{"key": "42", "value": {"id": 42}}`.
+                With "lines", each line that is not blank is a value. With "table", each row of a CSV file becomes a
+                JSON object.
+            key_separator: With "lines": separates the key from the value.
+            key_column: With "table": the column that has each record's key.
+            partitioner: Chooses the partition of a record that has a key and names no partition, as in `produce`.
         """
         __tracebackhide__ = True
         from pykbroker.client.errors import CommandError  # noqa: PLC0415
         from pykbroker.testing.data import loading  # noqa: PLC0415
 
+        record_form = RecordForm(form, key_separator, key_column, partitioner)
+        record_form.check()
         now_ms = self._router.running()[0].server.clock.now_ms()
         try:
-            records = loading.read_records(topic, [os.fspath(path)], now_ms)
+            records = loading.read_records(topic, [os.fspath(path)], now_ms, record_form)
             loading.write_records(self, records)
         except CommandError as error:
             raise ValueError(str(error)) from None
@@ -254,8 +311,9 @@ class DataApi:
     def records(
         self,
         topic: str,
-        count: int = 0,
+        count: int | None = None,
         *,
+        where: Callable[[Any], object] | None = None,
         uncommitted: bool = False,
         timeout: float = DEFAULT_TIMEOUT_S,
         decoded: Literal[False] = False,
@@ -264,8 +322,9 @@ class DataApi:
     def records(
         self,
         topic: str,
-        count: int = 0,
+        count: int | None = None,
         *,
+        where: Callable[[Any], object] | None = None,
         uncommitted: bool = False,
         timeout: float = DEFAULT_TIMEOUT_S,
         decoded: Literal[True],
@@ -273,18 +332,20 @@ class DataApi:
     def records(
         self,
         topic: str,
-        count: int = 0,
+        count: int | None = None,
         *,
+        where: Callable[[Any], object] | None = None,
         uncommitted: bool = False,
         timeout: float = DEFAULT_TIMEOUT_S,
         decoded: bool = False,
     ) -> list[StoredRecord] | list[DecodedRecord]:
         """Return a topic's records as `StoredRecord`, ordered by partition and offset. A missing topic has none.
 
-        If the topic is still missing when the test ends, that causes a `KafkaTestWarning`.
+        If the topic is still missing when the test ends, the test fails with a `KafkaTestWarning`.
 
         Args:
-            count: Wait until the topic has at least this many records.
+            count: Wait until the topic has at least this many records. The default is 0, or 1 with `where`.
+            where: Count and return only the records for which this function returns true. It gets them as they are returned.
             uncommitted: Include the records of open and aborted transactions.
             decoded: Return `DecodedRecord` instead, using the broker's schema registry.
 
@@ -296,32 +357,42 @@ class DataApi:
         check_type(int, count=count)
         router = self._router
         ended = EndedTransactions(self._router, topic)
+        wanted = int(where is not None) if count is None else count
+        source = self._registry_client() if decoded else None
 
-        def read() -> list[StoredRecord]:
+        def select(stored: list[StoredRecord]) -> list[Any]:
+            __tracebackhide__ = True
+            if source is None:
+                return [*filter(where, stored)]
+            from pykbroker.testing.data.decoded import decoded_records  # noqa: PLC0415
+
+            return [*filter(where, decoded_records(stored, source))]
+
+        def read() -> list[Any]:
+            __tracebackhide__ = True
             ended.check_complete()
-            if count and self._count_offsets(topic) < count:
+            if wanted and self._count_offsets(topic) < wanted:
                 raise NotYet
-            found = self._read(topic, uncommitted)
-            if len(found) < count:
+            found = select(self._read(topic, uncommitted))
+            if len(found) < wanted:
                 raise NotYet
             return found
 
         def explain(reason: str) -> str:
             if reason:
                 return f"{reason} after {timeout:g} s"
-            return self._explain_too_few_records(topic, count, uncommitted, timeout)
+            if where is not None and (stored := router.retry(partial(self._read, topic, uncommitted))):
+                matching = f"{len(select(stored))} of the {len(stored)} records in {topic} match"
+                return f"{matching} after {timeout:g} s, instead of {wanted}"
+            return self._explain_too_few_records(topic, wanted, uncommitted, timeout)
 
-        stored = router.wait(read, timeout, explain) if count else router.retry(read, timeout)
+        selected = router.wait(read, timeout, explain) if wanted else router.retry(read, timeout)
         topic_exists = any(topic in node.server.metadata.image.topics for node in router.targets())
-        if stored or topic_exists:
+        if selected or topic_exists:
             self.faults._checks.waive(("topic", topic))
         else:
             self.faults._checks.add(("topic", topic), partial(self._explain_missing_topic, topic))
-        if not decoded:
-            return stored
-        from pykbroker.testing.data.decoded import decoded_records  # noqa: PLC0415
-
-        return decoded_records(stored, self.schema_registry_url, self._security)
+        return selected
 
     def _explain_too_few_records(self, topic: str, count: int, uncommitted: bool, timeout: float) -> str:
         router = self._router
@@ -365,6 +436,34 @@ class DataApi:
         __tracebackhide__ = True
         self._router.retry(EndedTransactions(self._router, OFFSETS_TOPIC).check_complete)
         return self._router.retry(partial(group_contents.groups, self._router))
+
+    def set_offsets(self, topic: str, group: str, offsets: int | Mapping[int, int]) -> None:
+        """Commit offsets for a group that has no members, so that its next consumer starts there.
+
+        A missing group is created. Kafka's errors, such as that for a missing topic, are raised as `ApiError`.
+
+        Args:
+            offsets: The offset of the next record to read, for all partitions or by partition.
+        """
+        __tracebackhide__ = True
+        group_contents.set_offsets(self._router, group, topic, offsets)
+
+    def lag(self, topic: str, group: str) -> int:
+        """Return how many offsets of a topic a group has not committed. It is 0 when `wait_consumed` would return.
+
+        A group without offsets lags by the whole topic. A missing topic raises `ApiError`.
+        """
+        __tracebackhide__ = True
+        self._router.partition(topic, 0)
+        ended = EndedTransactions(self._router, topic)
+        ended_commits = EndedTransactions(self._router, OFFSETS_TOPIC)
+
+        def read() -> int:
+            ended.check_complete()
+            ended_commits.check_complete()
+            return group_contents.lag(self._router, group, topic)
+
+        return self._router.retry(read)
 
     def wait_consumed(self, topic: str, group: str, timeout: float = DEFAULT_TIMEOUT_S) -> None:
         """Wait until a consumer group has committed all records of a topic, or raise TimeoutError with the likely cause."""
@@ -441,7 +540,8 @@ class DataApi:
             return found
 
         def explain(reason: str) -> str:
-            cause = ConsumerHistory(self._router, group).explain_no_members()
+            history = ConsumerHistory(self._router, group)
+            cause = history.explain_absent_members() or history.explain_no_members()
             hint = f". Likely cause: {cause}" if cause else ""
             return f"{self._missing_group(group) or reason}: group {group}, after {timeout:g} s{hint}"
 

@@ -1,7 +1,8 @@
 """Reports likely mistakes in a test, such as a fault that never applies.
 
-A warning filter with the action `error` does not make a report an exception, so that a new kind of report cannot break a
-suite that passes. Only the ini option `kafka_strict` does.
+Each report is a `KafkaTestWarning`, which obeys the warning filters. The results of `FinalChecks` are different, because
+they mean that a test has passed without checking anything. With the pytest plugin, they fail the test unless a filter
+names `KafkaTestWarning` or the message: a project that hides all warnings has not decided to accept such tests.
 """
 
 from __future__ import annotations
@@ -12,24 +13,43 @@ from collections.abc import Callable, Hashable
 
 MAX_CHECKS = 1000
 
-is_strict = False
-"""Whether the warning filters may raise a report. The pytest plugin sets it."""
-
 
 class KafkaTestWarning(UserWarning):
-    """A test probably does not check what it is meant to. The ini option `kafka_strict` makes this a failure."""
+    """A test probably does not check what it is meant to. Some of these reports fail a test by default."""
+
+
+def strictness() -> bool | None:
+    """Return the ini option `kafka_strict`, or None if it is not set. It is False without pytest."""
+    return getattr(sys.modules.get("pykbroker.testing.plugin"), "strictness", False)
 
 
 def warn(message: str, location: tuple[str, int] | None = None, *, may_fail: bool = True) -> None:
-    """Issue a `KafkaTestWarning` for a file and line, by default those of the test API's caller."""
+    """Issue a `KafkaTestWarning` for a file and line, by default those of the test API's caller.
+
+    Args:
+        may_fail: Whether `kafka_strict = true` makes it an exception.
+    """
     __tracebackhide__ = True
     location = location or caller_location()
     try:
         warnings.warn_explicit(message, KafkaTestWarning, *location)
     except KafkaTestWarning as warning:
-        if is_strict and may_fail:
+        if may_fail or not strictness():
             raise
         warnings.showwarning(warning, KafkaTestWarning, *location)
+
+
+def report_nothing_checked(message: str, location: tuple[str, int]) -> None:
+    """Raise the result of a final check, unless the test or the project is exempt."""
+    __tracebackhide__ = True
+    is_named_by_filter = any(
+        category is KafkaTestWarning or (pattern is not None and pattern.match(message))
+        for _, pattern, category, _, _ in warnings.filters
+    )
+    if strictness() is False or is_named_by_filter:
+        warn(message, location)
+    else:
+        raise KafkaTestWarning(message)
 
 
 def caller_location() -> tuple[str, int]:

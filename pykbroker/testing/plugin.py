@@ -39,6 +39,9 @@ EMULATE = "pykbroker.emulate"
 RACES = "pykbroker.races"
 RACES_HELP = "make Kafka's races happen every time in the Kafka fixtures, to find missing waits"
 
+strictness: bool | None = False
+"""The session's `kafka_strict`, which mistakes.py reads."""
+
 
 def pytest_addoption(parser: pytest.Parser, pluginmanager: pytest.PytestPluginManager) -> None:
     disable_assert_rewriting(pluginmanager)
@@ -49,9 +52,9 @@ def pytest_addoption(parser: pytest.Parser, pluginmanager: pytest.PytestPluginMa
     parser.addini("kafka_races", RACES_HELP, "bool", False)
     parser.addini(
         "kafka_strict",
-        "fail a test for a KafkaTestWarning, such as an unused fault or a misspelled setting",
+        "true fails a test for a likely mistake such as a misspelled setting; false lets a test pass that checks nothing",
         "bool",
-        False,
+        None,
     )
     parser.addini(
         "kafka_always_reset",
@@ -116,12 +119,21 @@ def pytest_configure(config: pytest.Config) -> None:
         config.pluginmanager.register(config.stash[RESETS], "pykbroker.testing.plugin_resets")
         # `import_plugin` would warn if the module is already imported, as it is for pyfakefs (patches.py).
         config.pluginmanager.register(plugin_hooks)
-    if config.getini("kafka_strict"):
-        from pykbroker.testing import mistakes  # noqa: PLC0415
-
-        config.add_cleanup(partial(setattr, mistakes, "is_strict", mistakes.is_strict))
-        mistakes.is_strict = True
+    config.add_cleanup(partial(set_strictness, strictness))  # pytester runs a session within another one.
+    set_strictness(strictness_of(config))
+    if strictness:
         config.addinivalue_line("filterwarnings", "error::pykbroker.testing.KafkaTestWarning")
+
+
+def set_strictness(value: bool | None) -> None:
+    global strictness
+    strictness = value
+
+
+def strictness_of(config: pytest.Config) -> bool | None:
+    """Return `kafka_strict`, or None if it is not set. pytest before 8.0 replaces a default of None with a list."""
+    value = config.getini("kafka_strict")
+    return value if isinstance(value, bool) else None
 
 
 def explain_old_pytest() -> str | None:
@@ -190,7 +202,11 @@ def kafka_broker(request: pytest.FixtureRequest) -> Iterator[Broker]:
     `@pytest.mark.kafka(settings=, sasl=, tls=, users=, emulate=, races=)` on a test, class or module gives each such
     test its own broker with these arguments. The ini options `kafka_settings` (NAME=VALUE lines), `kafka_emulate` and
     `kafka_races`, and the option `--kafka-races`, apply to all fixtures. In pytest.ini, put each setting and each comment
-    on its own line. With `kafka_strict = true`, a `KafkaTestWarning` fails the test.
+    on its own line.
+
+    A test fails if a fault had no effect, if `records` read a topic that never existed, or if `wait_consumed` returned
+    although nothing was consumed. `kafka_strict = false` makes these warnings, and `true` fails for other likely
+    mistakes too.
     """
     new_broker = load_broker()
     marker_arguments = merge_markers(request.node)

@@ -32,6 +32,9 @@ RECORD_APIS = ("Produce", "Fetch", "ShareFetch")
 TOPIC_NAME = re.compile(r"[\w.-]+")
 PRODUCE_COUNT: pytest.StashKey[int] = pytest.StashKey()  # That of the shared broker before the test.
 HAS_MARKER_WARNING: pytest.StashKey[bool] = pytest.StashKey()
+EXEMPTION_HINT = (
+    'If that is intended, add @pytest.mark.filterwarnings("ignore::pykbroker.testing.KafkaTestWarning").'
+)
 ANYIO_HINT = """\
 anyio also runs this test on Trio, which pykbroker installs. If your code needs asyncio, define anyio_backend in conftest.py:
 
@@ -52,10 +55,11 @@ def pytest_runtest_call(item: pytest.Item) -> Generator[None, None, None]:
     shared = item.config.stash[RESETS].broker
     if shared is None and not fixtures_of(item):
         return
-    from pykbroker.testing.mistakes import KafkaTestWarning, warn  # noqa: PLC0415
+    from pykbroker.testing.mistakes import KafkaTestWarning, report_nothing_checked, warn  # noqa: PLC0415
 
     try:
-        reports = [partial(warn, *each) for each in mistakes_of(item)]
+        reports = [partial(report_nothing_checked, *each) for each in final_mistakes_of(item)]
+        reports += [partial(warn, *each) for each in mistakes_of(item)]
         reports += [
             partial(each.harness.issue_warnings, location_of(item)) for each in reporting_brokers(item)
         ]
@@ -66,9 +70,9 @@ def pytest_runtest_call(item: pytest.Item) -> Generator[None, None, None]:
         try:
             report()
         except KafkaTestWarning as warning:
-            failures.append(f"kafka_strict: {warning}")
+            failures.append(f"KafkaTestWarning: {warning}")
     if failures:
-        pytest.fail("\n".join(failures), pytrace=False)
+        pytest.fail("\n".join([*failures, EXEMPTION_HINT]), pytrace=False)
 
 
 def signature_of(item: pytest.Item) -> Collection[str]:
@@ -82,10 +86,15 @@ def location_of(item: pytest.Item) -> tuple[str, int]:
     return str(item.path), (item.location[1] or 0) + 1
 
 
+def final_mistakes_of(item: pytest.Item) -> list[tuple[str, tuple[str, int]]]:
+    """Return the reasons why a test has checked nothing, each with its file and line."""
+    return [mistake for fixture in fixtures_of(item) for mistake in fixture.find_mistakes()]
+
+
 def mistakes_of(item: pytest.Item, has_failed: bool = False) -> list[tuple[str, tuple[str, int]]]:
-    """Return the likely mistakes of a test, each with its file and line."""
+    """Return the likely mistakes in a test's choice of fixtures, each with its file and line."""
     ours = fixtures_of(item)
-    found = [mistake for fixture in ours for mistake in fixture.find_mistakes()]
+    found: list[tuple[str, tuple[str, int]]] = []
     if not isinstance(item, pytest.Function) or not ours:
         return found
     names = {name for name, value in item.funcargs.items() if any(value is each for each in ours)}
@@ -198,7 +207,7 @@ def runs_on_trio_by_default(item: pytest.Item) -> bool:
 def report_sections(item: pytest.Item, failure: str) -> list[tuple[str, str]]:
     brokers = brokers_of(item)
     sections = []
-    notes = [message for message, _ in mistakes_of(item, has_failed=True)]
+    notes = [message for message, _ in (*final_mistakes_of(item), *mistakes_of(item, has_failed=True))]
     for broker in reporting_brokers(item):
         notes += broker.harness.notes
         used = {topic for each in requests_of(item, broker) for topic in each.topics}

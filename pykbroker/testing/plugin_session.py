@@ -99,5 +99,5 @@ def report_export(config: pytest.Config) -> None:
             raise pytest.UsageError(f"kafka_strict: {warning}")
         try:
             config.issue_config_time_warning(warning, stacklevel=2)
-        except KafkaTestWarning:  # A filter has made it an error, which only kafka_strict may do.
-            warnings.showwarning(warning, KafkaTestWarning, str(config.inipath), 1)
+        except KafkaTestWarning:  # A filter has made it an error.
+            raise pytest.UsageError(str(warning)) from None

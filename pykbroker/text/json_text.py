@@ -32,13 +32,18 @@ def parse_json(text: str, line: int = 1, parse_float: Callable[[str], Any] | Non
 
 
 def parse_json_stream(
-    lines: Iterable[str], max_chars: int, line: int = 1, parse_float: Callable[[str], Any] | None = None
+    lines: Iterable[str],
+    max_chars: int,
+    line: int = 1,
+    parse_float: Callable[[str], Any] | None = None,
+    on_value: Callable[[Any, str], None] | None = None,
 ) -> Iterator[tuple[int, Any]]:
     """Yield the line number and value of each document in a stream. Top-level arrays yield their elements.
 
     Args:
         max_chars: The maximum length of one value.
         line: The number of the first line.
+        on_value: Is called with each value and its text, before the value is yielded.
 
     Raises:
         ValueError: As in `parse_json`.
@@ -79,6 +84,8 @@ def parse_json_stream(
         except RecursionError:
             raise ValueError(f"line {line}: it is nested too deeply") from None
         else:
+            if on_value is not None:
+                on_value(value, text[at:end])
             yield line, value
             line += text.count("\n", at, end)
             at = end

@@ -19,7 +19,7 @@ pytest_plugins = ["pytester"]
 GUIDE = ROOT / "docs" / "testing/testing.md"
 PAGES = [
     GUIDE,
-    *(ROOT / "docs" / f"testing/{name}.md" for name in ("faults", "asyncio", "races")),
+    *(ROOT / "docs" / f"testing/{name}.md" for name in ("faults", "asyncio", "races", "consumers")),
     ROOT / "README.md",
 ]
 # The module of each framework, and the pattern of the examples that need it. The first match counts.
@@ -68,9 +68,49 @@ def test_examples_pass(pytester: pytest.Pytester, framework: str | None) -> None
     result.assert_outcomes(passed=count)
 
 
+@pytest.mark.parametrize(
+    ("right", "wrong", "failure"),
+    [
+        ("self.flush()  # Otherwise", "pass  #", "At index 2 diff: b'a'"),
+        (
+            "producer.send_offsets_to_transaction(",
+            "consumer.commit(message, asynchronous=False)  #",
+            "assert [[][]] ==",
+        ),
+        ("attempts += 1", "pass", "0 of 1 records are in orders.dlq"),
+    ],
+    ids=["rebalance", "crash", "dead letter"],
+)
+def test_consumer_example_fails_for_a_wrong_application(pytester, right, wrong, failure) -> None:
+    [example] = [text for text in blocks("python", ROOT / "docs/testing/consumers.md") if right in text]
+    pytester.makepyfile(example.replace(right, wrong))
+    result = pytester.runpytest_subprocess("-p", "no:hypothesispytest")
+    result.assert_outcomes(failed=1)
+    result.stdout.fnmatch_lines([f"E *{failure}*"])
+
+
+def test_moved_suite_with_sasl_passes(pytester: pytest.Pytester) -> None:
+    section = (ROOT / "docs/testing/move-a-suite.md").read_text().partition("## If the suite uses SASL")[2]
+    pytester.makepyprojecttoml(section.partition("```toml\n")[2].partition("```")[0])
+    pytester.makepyfile("""
+        import pytest
+        from confluent_kafka import Producer
+
+        LOGIN = {"security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "PLAIN", "sasl.username": "shop"}
+
+        @pytest.mark.parametrize("number", range(2))
+        def test_produce(kafka_broker, number):
+            producer = Producer(kafka_broker.client_settings() | LOGIN | {"sasl.password": "shop-secret"})
+            producer.produce("orders", "a book")
+            assert not producer.flush(60)
+            assert len(kafka_broker.records("orders")) == 1
+    """)
+    pytester.runpytest_subprocess("-p", "no:hypothesispytest").assert_outcomes(passed=2, warnings=0)
+
+
 def test_moved_suite_passes(pytester: pytest.Pytester) -> None:
     page = (ROOT / "docs/testing/move-a-suite.md").read_text()
-    page = page[: page.index("## If the tests have port 9092")]  # That port may be in use.
+    page = page[: page.index("## If the suite uses SASL")]
     examples = {name: dedent(text) for name, text in re.findall(r"```(\w+)\n(.*?) *```", page, re.DOTALL)}
     pytester.makeconftest(examples["python"])
     pytester.makepyprojecttoml(examples["toml"])

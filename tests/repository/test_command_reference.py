@@ -10,7 +10,7 @@ from tests.support.paths import ROOT
 
 ENVIRONMENT_PAGE = (ROOT / "docs/tools/environment.md").read_text(encoding="utf-8")
 # pykbroker sets these for its own child processes.
-INTERNAL_VARIABLES = {"PYKBROKER_ENDS_WITH_STDIN", "PYKBROKER_ENTRY_POINT"}
+INTERNAL_VARIABLES = {"PYKBROKER_ENDS_WITH_STDIN", "PYKBROKER_ENTRY_POINT", "PYKBROKER_KEEPS_DATA"}
 
 
 def test_generated_page_is_up_to_date():

@@ -51,6 +51,22 @@ class JsonNumber(float):
         return number
 
 
+class NotARecord(ValueError):
+    """A document is something else, such as an event that was meant as a record's value."""
+
+
+class JsonObject(dict[str, Any]):
+    """A key that is an object, with its text in the file (json_keys.py)."""
+
+    text: str
+
+
+class JsonArray(list[Any]):
+    """A key that is an array, with its text in the file."""
+
+    text: str
+
+
 @cache
 def canonical_field(name: str) -> str:
     """Return our name for a field, or the name itself if it is unknown."""
@@ -90,10 +106,7 @@ def normalize_record(document: Mapping[str, Any]) -> dict[str, Any]:
         if not is_ignored_field(name):
             fields[canonical_field(name)] = float(value) if isinstance(value, JsonNumber) else value
     if "value" not in fields and not is_from_topic(fields):
-        alternative = "`pykbroker produce` writes each line as a record"
-        raise ValueError(
-            f'this is not a record; expected an object such as {{"key": "42", "value": "a book"}}; {alternative}'
-        )
+        raise NotARecord('this is not a record; expected an object such as {"key": "42", "value": "a book"}')
     for name in INTEGER_FIELDS:
         if type(fields.get(name)) is float and fields[name].is_integer():
             fields[name] = int(fields[name])
@@ -150,11 +163,16 @@ def kcat_record(document: Any) -> dict[str, Any] | None:
     }
 
 
+def is_nested_json(value: Any) -> bool:
+    """Return whether a key or a value is an array, or an object other than {"base64": ...}."""
+    return isinstance(value, list) or (isinstance(value, dict) and value.keys() != {"base64"})
+
+
 def with_json_as_text(fields: dict[str, Any]) -> dict[str, Any]:
-    """Replace a key or a value that is an object or an array with its JSON, except {"base64": ...}. Raise ValueError."""
+    """Replace a key or a value that is nested JSON with its text. Raise ValueError."""
     for name in ("key", "value"):
         value = fields.get(name)
-        if type(value) is list or (type(value) is dict and value.keys() != {"base64"}):
+        if is_nested_json(value):
             try:
                 fields[name] = json_text(value)
             except RecursionError:
@@ -163,13 +181,15 @@ def with_json_as_text(fields: dict[str, Any]) -> dict[str, Any]:
 
 
 def json_text(value: Any) -> str:
-    """Return what `json.dumps` does, but with each `JsonNumber` as it was written."""
+    """Return what `json.dumps` does, except for the parts that have kept their text."""
+    if isinstance(value, JsonNumber | JsonObject | JsonArray):
+        return value.text
     if isinstance(value, dict):
         members = (f"{json_text(name)}: {json_text(each)}" for name, each in value.items())
         return "{" + ", ".join(members) + "}"
     if isinstance(value, list):
         return "[" + ", ".join(map(json_text, value)) + "]"
-    return value.text if isinstance(value, JsonNumber) else encode_scalar(value)
+    return encode_scalar(value)
 
 
 def parse_timestamp(value: Any, is_in_ms: bool) -> Any:

@@ -14,7 +14,7 @@ from json import loads
 from typing import Any, NamedTuple, cast
 
 from pykbroker.client.errors import CommandError
-from pykbroker.client.record_chunks import RecordChunk
+from pykbroker.client.record_chunks import RecordChunk, ordered_chunks
 from pykbroker.client.record_files.byte_encodings import TEXT, Origin
 from pykbroker.client.record_files.csv_records import (
     find_record_header,
@@ -26,6 +26,7 @@ from pykbroker.client.record_files.csv_rows import SEPARATOR_LINE, find_table_he
 from pykbroker.client.record_files.export_documents import convert_export, outline_export
 from pykbroker.client.record_files.foreign_records import SPARK_FIELD, JsonNumber, kcat_record
 from pykbroker.client.record_files.import_options import ImportOptions
+from pykbroker.client.record_files.json_keys import keep_key_text
 from pykbroker.client.record_files.parquet_file import read_parquet
 from pykbroker.client.record_files.record_documents import NumberedValue, convert_documents
 from pykbroker.client.record_files.segment_files import read_segments
@@ -33,6 +34,7 @@ from pykbroker.processes.programs import quote_argument
 from pykbroker.text.json_text import parse_json, parse_json_stream
 from pykbroker.text.lines import InputLines, decode_lines
 from pykbroker.text.paths import parse_path
+from wire.records.record import Record
 
 READ_BYTES = 1 << 20
 MAX_LINE_BYTES = 128 << 20  # A whole JSON document may be on one line.
@@ -137,15 +139,18 @@ def read_records_file(
     for magic, reason in UNSUPPORTED_FORMATS.items():
         if head.startswith(magic):
             raise CommandError(f"{name}: {reason}")
+    if options.is_lines:
+        yield from read_value_lines(file, name, options)
+        return
     if EXPORT_MARKER not in head and file.seekable():
         position = file.tell()  # A script may already have read the first lines of standard input.
-        for _ in read_text(file, name, topic, options):
+        for _ in read_text(file, name, options):
             pass  # Validate a file from another tool before any of it is written.
         file.seek(position)
-    yield from read_text(file, name, topic, options)
+    yield from read_text(file, name, options)
 
 
-def read_text(file: BufferedReader, name: str, topic: str, options: ImportOptions) -> Iterator[RecordChunk]:
+def read_text(file: BufferedReader, name: str, options: ImportOptions) -> Iterator[RecordChunk]:
     """Read JSON Lines, JSON documents or CSV. Errors name the line."""
     blocks = numbered_blocks(InputLines(lambda _: file.read1(READ_BYTES), MAX_LINE_BYTES))
     try:
@@ -161,13 +166,33 @@ def read_text(file: BufferedReader, name: str, topic: str, options: ImportOption
         line = first.lines[0]
         texts = decode_lines(chain.from_iterable(enumerate(each.lines, each.number) for each in blocks))
         if line.lstrip()[:1] in (b"{", b"[") and not options.is_table:
-            documents = parse_json_stream(texts, MAX_LINE_BYTES, begin, JsonNumber)
+            documents = parse_json_stream(texts, MAX_LINE_BYTES, begin, JsonNumber, keep_key_text)
             origin = Origin.JSON
         else:
-            documents, origin = csv_documents(texts, begin, line, topic, options)
+            documents, origin = csv_documents(texts, begin, line, options)
         yield from document_chunks(documents, name, options, origin)
     except ValueError as error:
         raise CommandError(f"{name}, {error}") from None
+
+
+def read_value_lines(file: BufferedReader, name: str, options: ImportOptions) -> Iterator[RecordChunk]:
+    """Read each line that is not blank as a value, after an optional key and its separator."""
+    separator = None if options.key_separator is None else options.key_separator.encode()
+    for block in numbered_blocks(InputLines(lambda _: file.read1(READ_BYTES), MAX_LINE_BYTES)):
+        records = []
+        for number, line in enumerate(block.lines, block.number):
+            if not line.strip(BLANK):
+                continue
+            if separator is None:
+                records.append(Record(-1, options.now_ms, None, line))
+                continue
+            key, found, value = line.partition(separator)
+            if not found:
+                raise CommandError(
+                    f"{name}, line {number}: there is no {options.key_separator!r} between key and value"
+                )
+            records.append(Record(-1, options.now_ms, key, value))
+        yield from ordered_chunks(((None, record) for record in records), ())
 
 
 def numbered_blocks(lines: InputLines) -> Iterator[Block]:
@@ -192,7 +217,7 @@ def is_json_lines(first: bytes) -> bool:
 
 
 def csv_documents(
-    lines: Iterable[str], begin: int, first: bytes, topic: str, options: ImportOptions
+    lines: Iterable[str], begin: int, first: bytes, options: ImportOptions
 ) -> tuple[Iterator[NumberedValue], Origin]:
     """Read CSV from line `begin` on, whose text is `first`. Without a header, say what the file looks like."""
     find_header = find_table_header if options.is_table else find_record_header
@@ -200,10 +225,9 @@ def csv_documents(
     if table is None and options.is_table:
         raise ValueError(f"line {begin}: no header with the names of the columns follows")
     if table is None:
-        as_table = "--table writes each row of a table as a JSON object"
+        alternatives = f"{options.table_hint}, and {options.lines_hint}"
         if re.search(rb"\w *[\"']?[,;\t|]", first) or SEPARATOR_LINE.match(first.decode(errors="replace")):
-            raise ValueError(f"line {begin}: this is CSV without a `value` column; {as_table}")
-        alternatives = f"`pykbroker produce {topic}` writes each line as a record, and {as_table}"
+            raise ValueError(f"line {begin}: this is CSV without a `value` column; {alternatives}")
         raise ValueError(
             f"line {begin}: this is plain text, or a table without a `value` column;"
             f' give lines such as {{"key": "42", "value": "a book"}}; {alternatives}'
@@ -242,13 +266,18 @@ def line_chunks(block: Block, name: str, options: ImportOptions) -> Iterator[Rec
         documents = parse_as_array(block.lines)
     if documents is not None and not options.encodings:
         converted = convert_export(documents)
+    if converted is not None and options.keeps_topics and len(converted[0]) > 1:
+        converted = None  # Its chunks mix the topics.
 
     if converted is not None:
         topics, chunks = converted
         options.require_one_topic(name, topics)
         options.has_value = True
-        yield from chunks
+        topic = options.kept_topic(next(iter(topics)))
+        yield from (chunk._replace(topic=topic) for chunk in chunks)
     elif documents is not None:
+        for document, line in zip(documents, block.lines, strict=True):
+            keep_key_text(document, line.decode())
         yield from convert_documents([*enumerate(documents, block.number)], name, options)
     else:
         yield from single_line_chunks(block, name, options)
@@ -273,7 +302,10 @@ def single_line_chunks(block: Block, name: str, options: ImportOptions) -> Itera
 def parse_line(line: bytes, number: int) -> Any:
     """Parse one line of JSON. Raise ValueError, which names the line."""
     with suppress(UnicodeDecodeError):
-        return parse_json(line.decode("utf-8-sig"), number, JsonNumber)
+        text = line.decode("utf-8-sig")
+        document = parse_json(text, number, JsonNumber)
+        keep_key_text(document, text)
+        return document
     with suppress(ValueError):
         if document := kcat_record(parse_json(line.decode("utf-8", "surrogateescape"))):
             return document

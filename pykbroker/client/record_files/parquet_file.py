@@ -117,9 +117,16 @@ def read_parquet(path: str, options: ImportOptions) -> Iterator[RecordChunk]:
         file = pa.parquet.ParquetFile(path)
         columns = map_columns(file.schema_arrow.names)
         for batch in file.iter_batches(READ_ROWS, columns=[*columns.values()]):
-            if "topic" in columns:
-                options.require_one_topic(path, batch.column(columns["topic"]).unique().to_pylist())
-            yield from table_chunks(pa, batch, columns, options.now_ms)
+            topics = batch.column(columns["topic"]).unique().to_pylist() if "topic" in columns else [None]
+            options.require_one_topic(path, topics)
+            if options.keeps_topics and "topic" in columns:
+                row_topics = batch.column(columns["topic"]).to_pylist()
+                for topic in map(options.kept_topic, topics):
+                    rows = batch.filter(pa.array([each == topic for each in row_topics]))
+                    for chunk in table_chunks(pa, rows, columns, options.now_ms):
+                        yield chunk._replace(topic=topic)
+            else:
+                yield from table_chunks(pa, batch, columns, options.now_ms)
     except pa.ArrowException as error:
         raise CommandError(f"{path}: {str(error).splitlines()[0]}") from error
     except ValueError as error:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 
 from pykbroker.client.errors import CommandError
 from pykbroker.client.partitioner import partition_for_key
@@ -19,9 +19,17 @@ class MissingPartition(CommandError):
 
 
 def assign_partitions(
-    chunks: Iterable[RecordChunk], partitions: int, by_key: bool, topic: str
+    chunks: Iterable[RecordChunk],
+    partitions: int,
+    by_key: bool,
+    topic: str,
+    choose: Callable[[bytes, int], int] = partition_for_key,
 ) -> Iterator[AssignedChunk]:
-    """Assign each chunk to a partition. Raise MissingPartition if the topic lacks one."""
+    """Assign each chunk to a partition. `choose` gets a key and the number of partitions.
+
+    Raises:
+        MissingPartition: The topic lacks a partition that a chunk names.
+    """
     keyless_count = 0
     for chunk in chunks:
         if chunk.partition is not None and not by_key:
@@ -39,11 +47,7 @@ def assign_partitions(
             for record in chunk.decode():
                 # Records without a key are distributed round-robin, so that a resumed import places them alike.
                 keyless_count += record.key is None
-                number = (
-                    keyless_count % partitions
-                    if record.key is None
-                    else partition_for_key(record.key, partitions)
-                )
+                number = keyless_count % partitions if record.key is None else choose(record.key, partitions)
                 by_partition.setdefault(number, []).append(record)
             append_time_partitions = by_partition.keys() if chunk.is_append_time else ()
             for each in to_chunks(by_partition, append_time_partitions):

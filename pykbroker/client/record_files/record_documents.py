@@ -9,12 +9,13 @@ from dataclasses import dataclass
 from typing import Any
 
 from pykbroker.client.errors import CommandError
-from pykbroker.client.record_chunks import RecordChunk, to_chunks
+from pykbroker.client.record_chunks import RecordChunk, ordered_chunks
 from pykbroker.client.record_files.byte_encodings import DECODERS, TEXT, Origin, detect_encoding
 from pykbroker.client.record_files.csv_records import EMPTY_CELL
 from pykbroker.client.record_files.foreign_records import (
     KCAT_FIELDS,
     SPARK_FIELD,
+    NotARecord,
     is_export,
     is_from_topic,
     normalize_record,
@@ -22,7 +23,7 @@ from pykbroker.client.record_files.foreign_records import (
     with_json_as_text,
 )
 from pykbroker.client.record_files.import_options import ImportOptions
-from wire.records.json_lines import record_from_json, to_json_value
+from wire.records.json_lines import KNOWN_FIELDS, record_from_json, to_json_value
 from wire.records.record import Record
 
 NumberedValue = tuple[int, Any]
@@ -57,32 +58,40 @@ def convert_documents(
             if not isinstance(value, dict) or is_export(value):
                 documents.append(Document(line, value, None))
             else:
-                documents += normalized(line, value, origin)
+                documents += normalized(line, value, origin, options)
     except LineError as error:
         failure = error
     options.require_one_topic(
         name, (each.fields.get("topic") for each in documents if isinstance(each.fields, dict))
     )
 
-    by_partition: dict[int | None, list[Record]] = defaultdict(list)
+    by_topic: dict[str | None, list[tuple[int | None, Record]]] = defaultdict(list)
     append_time_partitions = set()
     try:
         detect_encodings(documents, options)
         for document in documents:
             partition, record, is_append_time = to_record(document, name, options)
-            by_partition[partition].append(record)
+            by_topic[kept_topic(document, options)].append((partition, record))
             if is_append_time:
                 append_time_partitions.add(partition)
     except LineError as error:
         failure = error
 
     # Yield the earlier records, so that the line number shows how far the import got.
-    yield from to_chunks(by_partition, append_time_partitions)
+    for topic, rows in by_topic.items():
+        yield from (chunk._replace(topic=topic) for chunk in ordered_chunks(rows, append_time_partitions))
     if failure is not None:
         raise CommandError(f"{name}, {failure}")
 
 
-def normalized(line: int, value: dict[str, Any], origin: Origin) -> list[Document]:
+def kept_topic(document: Document, options: ImportOptions) -> str | None:
+    try:
+        return options.kept_topic(document.fields.get("topic"))
+    except ValueError as error:
+        raise LineError(document.line, error) from None
+
+
+def normalized(line: int, value: dict[str, Any], origin: Origin, options: ImportOptions) -> list[Document]:
     """Return the record in another tool's document, or all records in pandas' object of columns. Raise LineError."""
     if origin is Origin.JSON and type(value.get(SPARK_FIELD)) is int:
         origin = Origin.SPARK_JSON
@@ -92,6 +101,8 @@ def normalized(line: int, value: dict[str, Any], origin: Origin) -> list[Documen
         origin = Origin.KCAT
     try:
         return [Document(line, normalize_record(row), origin) for row in rows_of_columns(value) or [value]]
+    except NotARecord as error:
+        raise LineError(line, f"{error}; {options.lines_hint}") from None
     except ValueError as error:
         raise LineError(line, error) from None
 
@@ -145,7 +156,8 @@ def to_record(document: Document, name: str, options: ImportOptions) -> tuple[in
             fields = with_json_as_text(fields)
         return record_from_json(fields, options.now_ms)
     except ValueError as error:
-        raise LineError(document.line, error) from None
+        is_record = isinstance(fields, dict) and KNOWN_FIELDS.issuperset(fields)
+        raise LineError(document.line, error if is_record else f"{error}; {options.lines_hint}") from None
 
 
 def decode_fields(document: Document, options: ImportOptions) -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from io import StringIO
 from threading import Event
@@ -41,6 +41,11 @@ MAX_TOOL_CALLS = 500
 MAX_FAILURES = 20
 SECURITY = re.compile(r"kafka-acls|SCRAM-SHA|\brpk\b.*\b(acl|security|superusers|\w*(sasl|auth)\w*)\b")
 """Matches a command that changes credentials or permissions."""
+TOPIC_CHANGE = re.compile(
+    r"(?=.*(kafka-(topics|configs)|--topic|--entity-type)).*--(create|alter)\b|\brpk\s+topic\s+(create|alter-config)\b"
+)
+"""Matches a command that creates a topic or changes settings. Without it, a topic would be auto-created with others."""
+CHANGES = {"users or ACLs": SECURITY, "topics or settings": TOPIC_CHANGE}
 SETUP_TOOLS = re.compile(r"\b(kafka-(topics|configs|acls)(\.sh)?\s+(-|\\)|rpk\s+(topic|acl|security)\s)")
 READS_ONLY = re.compile(
     r"kafka-(broker-api-versions|get-offsets|cluster cluster-id)|zookeeper-shell|zkCli"
@@ -69,25 +74,43 @@ def uses_kafka_tools(service: Service) -> bool:
 
 
 class SetupFailure(NamedTuple):
+    """A command that was skipped or has failed. If it `is_fatal`, the cluster is not what the script makes it."""
+
     message: str
-    affects_security: bool = False
+    is_fatal: bool = False
+
+
+def changes_in(lines: Iterable[str]) -> list[str]:
+    """Return the kinds of CHANGES that these commands make."""
+    commands = [line for line in lines if not re.search(r"^\s*#|--list|--add-scram", line)]
+    return [kind for kind, pattern in CHANGES.items() if any(map(pattern.search, commands))]
 
 
 class SetupSystem(ImageSystem):
     """Runs Kafka's tools, but does not sleep or wait, because everything that will run is already running.
+
+    Args:
+        may_repeat: The cluster keeps its data, so an earlier startup may have run the script. Creating something that
+            exists then succeeds, and `set -e` does not end the script before the commands that were added since.
 
     Attributes:
         is_logging: Whether the output goes to the log. The start of a server enables this.
     """
 
     def __init__(
-        self, service: Service, files: ContainerFiles, network: Network, stop: Event | None = None
+        self,
+        service: Service,
+        files: ContainerFiles,
+        network: Network,
+        stop: Event | None = None,
+        may_repeat: bool = False,
     ) -> None:
         super().__init__(service, files, network, stop)
+        self._may_repeat = may_repeat
         self.failures: list[SetupFailure] = []
         self.is_logging = True
         self._tool_calls = 0
-        self._applied_security = False
+        self._applied: set[str] = set()  # the kinds of CHANGES for which a tool has run
         self._failed: dict[tuple[str, ...], tuple[int, str]] = {}  # a retry would have the same result
 
     def apply(
@@ -109,37 +132,36 @@ class SetupSystem(ImageSystem):
         except Blocks:
             pass
         except Abort as error:
-            self._report(str(error), self._has_security_commands(argv))
+            self._report(str(error), is_fatal=bool(self._changes_of_script(argv)))
             return 1
         if status and not self.failures:
             self._report(f"it exited with status {status}")
-        if self.failures and not self._applied_security and self._has_security_commands(argv):
-            message = f"{self.failures[0].message}; its commands for users or ACLs were not applied"
-            self.failures[0] = SetupFailure(message, affects_security=True)
+        unapplied = [kind for kind in self._changes_of_script(argv) if kind not in self._applied]
+        if self.failures and unapplied:
+            message = f"{self.failures[0].message}; its commands for {unapplied[0]} were not applied"
+            self.failures[0] = SetupFailure(message, is_fatal=True)
         return status
 
-    def _has_security_commands(self, argv: Sequence[str]) -> bool:
-        lines = "\n".join([" ".join(argv), *self.sources]).replace("\\\n", " ").splitlines()
-        return any(
-            SECURITY.search(line) and not re.search(r"^\s*#|--list|--add-scram", line) for line in lines
-        )
+    def _changes_of_script(self, argv: Sequence[str]) -> list[str]:
+        return changes_in("\n".join([" ".join(argv), *self.sources]).replace("\\\n", " ").splitlines())
 
-    def _report(self, message: str, affects_security: bool = False) -> None:
-        failure = SetupFailure(message, affects_security)
-        if failure not in self.failures and (affects_security or len(self.failures) < MAX_FAILURES):
+    def _report(self, message: str, is_fatal: bool = False) -> None:
+        failure = SetupFailure(message, is_fatal)
+        if failure not in self.failures and (is_fatal or len(self.failures) < MAX_FAILURES):
             self.failures.append(failure)
 
     def on_start(self, start: ServerStart) -> None:
         self.is_logging |= not start.is_zookeeper
 
     def on_unsupported(self, error: Unsupported, streams: Streams) -> int:
-        self._report(str(error))
+        self._report(str(error), is_fatal=bool(changes_in(error.skipped)))
         self.assumed_count += 1
         streams.stdout(UNKNOWN if isinstance(error, UnknownProgram | UnknownValue) else "")
         return 0
 
-    def on_assumed_branch(self, choice: str) -> None:
-        self._report(f"a skipped command counted as a success in a condition, so {choice}")
+    def on_assumed_branch(self, choice: str, skipped: Sequence[str]) -> None:
+        message = f"a skipped command counted as a success in a condition, so {choice}"
+        self._report(message, is_fatal=bool(changes_in(skipped)))
 
     def on_unknown_output(self, error: Unsupported) -> None:
         if isinstance(error, UnknownProgram):
@@ -154,16 +176,19 @@ class SetupSystem(ImageSystem):
         text = " ".join([call.name, *call.arguments])
         is_change = not READS_ONLY.match(text)
         is_security = is_change and bool(SECURITY.search(text))
+        changes = changes_in([text]) if is_change else []
         try:
             if TRAFFIC.fullmatch(call.name):
                 raise Unsupported("it is a workload, and only setup commands are applied")
             status, output = self._run_once(tool, call)
         except Unsupported as error:
-            self._report(f"{_summary(call)} was not applied: {error}", is_security)
+            self._report(f"{_summary(call)} was not applied: {error}", is_fatal=bool(changes))
             self.assumed_count += 1
             call.streams.stdout(UNKNOWN)
             return 0
-        self._applied_security |= is_security
+        self._applied.update(changes)
+        if status and self._may_repeat and "already exists" in output:
+            return 0
         if status and is_change:
             reason = shorten(output.strip().rpartition("\n")[2].removeprefix(f"{call.name}: "), 300)
             self._report(

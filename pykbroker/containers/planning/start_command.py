@@ -105,17 +105,22 @@ class StartCommand:
             )
 
     def finish(
-        self, network: Network, log: Callable[[bytes], object] | None = None, stop: Event | None = None
+        self,
+        network: Network,
+        log: Callable[[bytes], object] | None = None,
+        stop: Event | None = None,
+        may_repeat: bool = False,
     ) -> list[SetupFailure]:
         """Apply the setup commands to the running cluster, and return what failed or was not applied.
 
         Args:
             log: Receives what the command prints after it has started its server.
             stop: Another thread can set it to end the command.
+            may_repeat: See `SetupSystem`.
         """
         if (service := self._original) is None:
             return []
-        system = SetupSystem(service, copy.deepcopy(service.files), network, stop)
+        system = SetupSystem(service, copy.deepcopy(service.files), network, stop, may_repeat)
         system.is_logging = not self.starts_server
         self.exit_status = system.apply(self.argv, service.environment, None, log)
         return system.failures

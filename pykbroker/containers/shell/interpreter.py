@@ -39,6 +39,7 @@ from pykbroker.containers.shell.syntax import (
     Text,
     While,
     Word,
+    command_lines,
     command_names,
     first_words,
     literal,
@@ -180,6 +181,7 @@ class Shell:
                 error.script = self.find_script(self.arguments[0])
             if self._defers_errors:
                 raise
+            error.skipped = self._lines_of(command)
             self.status = self.system.on_unsupported(error, streams)
         finally:
             self._depth -= 1
@@ -187,6 +189,11 @@ class Shell:
             self.is_status_assumed = self.system.assumed_count > assumed_count
             self._check_status(self.status, streams)
         return self.status
+
+    def _lines_of(self, command: Command | None) -> list[str]:
+        """Return the simple commands in a command, and in the functions that it calls."""
+        called = [body for name, body in self.functions.items() if name in command_names(command)]
+        return [*command_lines([command, *called])]
 
     def _check_status(self, status: int, streams: Streams) -> None:
         if status and not self._is_tested:
@@ -275,16 +282,17 @@ class Shell:
         finally:
             self._is_tested = was_tested
 
-    def _report_assumed_branch(self, branch: Command, is_run: bool) -> None:
+    def _report_assumed_branch(self, branch: Command, is_run: bool, otherwise: Command | None = None) -> None:
         """Report that a skipped command has decided whether a branch runs, if it has just been the condition."""
         if self.is_status_assumed:
             words = first_words(branch)
             name = f"the branch with {quoted(words)}" if words else "the next branch"
-            self.system.on_assumed_branch(f"{name} {'was' if is_run else 'was not'} run")
+            skipped = self._lines_of(otherwise if is_run else branch)
+            self.system.on_assumed_branch(f"{name} {'was' if is_run else 'was not'} run", skipped)
 
     def _if(self, command: If, streams: Streams) -> int:
         is_true = not self._test(command.condition, streams)
-        self._report_assumed_branch(command.then, is_run=is_true)
+        self._report_assumed_branch(command.then, is_true, command.otherwise)
         return self.run(command.then if is_true else command.otherwise, streams)
 
     def _and_or(self, command: AndOr, streams: Streams) -> int:

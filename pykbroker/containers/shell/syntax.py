@@ -174,6 +174,15 @@ def command_names(node: object) -> Iterator[str | None]:
             yield from command_names(child)
 
 
+def command_lines(node: object) -> Iterator[str]:
+    """Yield the words of every simple command in a tree, without their expansions."""
+    if isinstance(node, Simple):
+        yield " ".join("".join(part.text for part in word if isinstance(part, Text)) for word in node.words)
+    if isinstance(node, tuple | list):
+        for child in node:
+            yield from command_lines(child)
+
+
 def first_words(node: object) -> str:
     """Return up to three words of the first simple command in a tree, to name it in a message. Options may be secret."""
     if isinstance(node, Simple):

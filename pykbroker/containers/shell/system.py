@@ -8,7 +8,7 @@ import os
 import posixpath
 import re
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from typing import Literal, NamedTuple, Protocol
 
@@ -25,9 +25,11 @@ class Unsupported(Exception):
 
     Attributes:
         script: The path of the script file that was running, if any.
+        skipped: The simple commands that do not run because of it, such as those in the body of a loop.
     """
 
     script: str | None = None
+    skipped: Sequence[str] = ()
 
 
 class UnknownValue(Unsupported):
@@ -216,8 +218,13 @@ class System(ABC):
     def on_unsupported(self, error: Unsupported, streams: Streams) -> int:
         """Report a command that was not interpreted, and return the exit status to continue with."""
 
-    def on_assumed_branch(self, choice: str) -> None:  # noqa: B027
-        """Handle a condition that has depended on a skipped command. `choice` says what the script did then."""
+    def on_assumed_branch(self, choice: str, skipped: Sequence[str]) -> None:  # noqa: B027
+        """Handle a condition that has depended on a skipped command.
+
+        Args:
+            choice: What the script did then.
+            skipped: The simple commands of the branch that did not run.
+        """
 
     def on_unknown_output(self, error: Unsupported) -> None:  # noqa: B027
         """Handle a command substitution whose value became UNKNOWN."""

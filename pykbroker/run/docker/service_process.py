@@ -219,14 +219,12 @@ class ServiceProcess(Process):
         """Run the rest of the start command.
 
         Raises:
-            StartError: A command that affects security has failed.
+            StartError: A command that changes the cluster was not applied.
         """
         log = partial(self.container.output.write, STDOUT)
         failures = command.finish(self.container.reachable_endpoints, log, self._interrupted)
         for failure in () if self._interrupted.is_set() else failures:
-            (service.report.error if failure.affects_security else service.report.warn)(
-                "command", failure.message
-            )
+            (service.report.error if failure.is_fatal else service.report.warn)("command", failure.message)
         with errors_of_service(service.name):
             service.report.flush(service.name)
 

@@ -109,6 +109,9 @@ class ConnectedClients:
         connection = self._member_connection(group_id, member_id)
         return None if connection is None or connection.ended else connection
 
+    def is_connected(self, group_id: str, member_id: str) -> bool:
+        return self.open_connection(group_id, member_id) is not None
+
     def _member_connection(self, group_id: str, member_id: str) -> Connection | None:
         joining = self._connections.get((group_id, ""))  # A joining member may not have sent its ID yet.
         return self._connections.get((group_id, member_id), joining)

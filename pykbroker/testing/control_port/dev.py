@@ -6,16 +6,16 @@ import gc
 import os
 import threading
 from collections.abc import Callable, Collection, Mapping, Sequence
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from pykbroker.config.broker import BrokerConfig, base_setting
 from pykbroker.config.data_directory import ignored_by_git, reject_cluster_directory
-from pykbroker.config.image_variables import CONTAINER_DEFAULT, ENTRY_POINT
+from pykbroker.config.image_variables import CONTAINER_DATA_DIR, CONTAINER_DEFAULT, ENTRY_POINT, KEEPS_DATA
 from pykbroker.config.kraft_quorum import SERVERS, VOTERS, plan_quorum_role
 from pykbroker.config.listeners import broker_listeners
 from pykbroker.config.loading import load
-from pykbroker.config.paths import from_data_dir
+from pykbroker.config.paths import DataPaths, from_data_dir
 from pykbroker.errors import ConfigError
 from pykbroker.machine.clock import SystemClock
 from pykbroker.machine.files import DiskFiles
@@ -27,6 +27,7 @@ from pykbroker.program_log import get_logger
 from pykbroker.registry.settings import reject_security_variables
 from pykbroker.testing.broker import HOST, Broker
 from pykbroker.testing.control_port.control import ControlPort
+from pykbroker.testing.data.record_form import RecordForm
 from pykbroker.testing.kerberos_option import kerberos_security, write_client_files
 from pykbroker.testing.security import Security
 from pykbroker.text.addresses import parse_host_port
@@ -36,6 +37,8 @@ if TYPE_CHECKING:
     from pykbroker.assembly.broker import Broker as Server
     from pykbroker.testing.control_port.broker_pool import BrokerPool
 
+    OpenConsole = Callable[[Broker, BrokerPool | None, "ConsoleAccess"], str]
+
 logger = get_logger(__name__)
 
 DEFAULT_PORT = 9092
@@ -44,8 +47,15 @@ DEFAULT_PORT = 9092
 class DevBroker(Broker):
     _has_loaded_settings = True
 
-    def __init__(self, settings: Mapping[str, str], has_default_host: bool, **options: Any) -> None:
+    def __init__(
+        self,
+        settings: Mapping[str, str],
+        has_default_host: bool,
+        paths: DataPaths | None = None,
+        **options: Any,
+    ) -> None:
         self._has_default_host = has_default_host
+        self._disk_paths = paths
         self._is_loading_records = True
         super().__init__(settings, **options)
 
@@ -83,6 +93,15 @@ class DevPlan(NamedTuple):
     env_files: Sequence[str] = ()
     kerberos: str | None = None
     records: Sequence[str] = ()
+    record_form: RecordForm = RecordForm()
+
+
+class ConsoleAccess(NamedTuple):
+    """How the web console connects. It calls the functions at its first request."""
+
+    bootstrap_servers: str
+    client_settings: Callable[[], Mapping[str, str]]
+    registry_url: Callable[[], str | None]
 
 
 def read_environment(env_files: Sequence[str], ignored: Collection[str] = ()) -> dict[str, str]:
@@ -139,13 +158,40 @@ def settings_of(plan: DevPlan) -> dict[str, str]:
     """
     chooses_listener = plan.port is not None or plan.kerberos is not None
     environ = read_environment(plan.env_files, [ENTRY_POINT] if chooses_listener else ())
-    settings = load_settings(plan.config, environ, plan.sets, warns_of_log_dirs=plan.data_dir is None)
+    is_in_memory = plan.data_dir is None and KEEPS_DATA not in environ
+    settings = load_settings(plan.config, environ, plan.sets, warns_of_log_dirs=is_in_memory)
     if plan.schema_registry is not None:
         reject_security_variables(environ, "pykbroker dev")
         _require_plaintext_for_registry(settings)
     if plan.port is not None and "listeners" in settings:
         settings["listeners"] = _listeners_with_port(settings, plan.port)
     return settings
+
+
+def data_paths(plan: DevPlan) -> DataPaths | None:
+    """Return where the data is stored, or None for memory. A container keeps it on disk, as with Kafka's images.
+
+    Raises:
+        StartError: A setting is invalid.
+    """
+    if plan.data_dir is not None:
+        return from_data_dir(plan.data_dir)
+    if KEEPS_DATA not in os.environ:
+        return None
+
+    # The layout is that of `serve`, which the entry point runs on the same volume if no option needs `dev`.
+    config, paths, _, _ = load(plan.config, read_environment(plan.env_files), plan.sets)
+    if config.given.keys() & {"log.dirs", "log.dir"}:
+        return paths
+    with suppress(OSError):
+        os.makedirs(CONTAINER_DATA_DIR, exist_ok=True)
+    if os.access(CONTAINER_DATA_DIR, os.W_OK):
+        return from_data_dir(CONTAINER_DATA_DIR)
+    logger.warning(
+        "Keeping the data in memory, because %s is not writable; mount a volume at /var/lib/kafka/data to keep it",
+        CONTAINER_DATA_DIR,
+    )
+    return None
 
 
 def _require_plaintext_for_registry(settings: dict[str, str]) -> None:
@@ -189,7 +235,9 @@ def interactive_defaults(plan: DevPlan, settings: dict[str, str]) -> dict[str, s
     return {"pykbroker.group.expire.disconnected.members": "true"}
 
 
-def _start_broker(plan: DevPlan, settings: dict[str, str], security: Security) -> DevBroker:
+def _start_broker(
+    plan: DevPlan, settings: dict[str, str], security: Security, paths: DataPaths | None
+) -> DevBroker:
     users = None
     if security.uses_kerberos:
         users = security.users
@@ -199,23 +247,25 @@ def _start_broker(plan: DevPlan, settings: dict[str, str], security: Security) -
         interactive_defaults(plan, settings) | settings,
         has_default_host=plan.port is not None,
         port=DEFAULT_PORT if plan.port is None else plan.port,
-        data_dir=plan.data_dir,
+        paths=paths,
         sasl=security.sasl,
         users=users,
     )
 
 
-def read_records_option(values: Sequence[str], is_persistent: bool = False) -> Callable[[Broker], None]:
+def read_records_option(
+    values: Sequence[str], form: RecordForm, is_persistent: bool
+) -> Callable[[Broker], None]:
     """Read the files of --records, and return a function that loads them into a broker. Both raise StartError."""
     if not values:
         return lambda _: None
     from pykbroker.testing.data import loading  # noqa: PLC0415
 
-    topics = loading.read_option(values, SystemClock().now_ms())
+    topics = loading.read_option(values, SystemClock().now_ms(), form)
     return lambda broker: loading.load_at_startup(broker, topics, is_persistent)
 
 
-def run(plan: DevPlan, open_console: Callable[[Broker, BrokerPool | None], str]) -> int:
+def run(plan: DevPlan, open_console: OpenConsole) -> int:
     """Serve until SIGTERM, Ctrl-C or SIGHUP, and return the exit code.
 
     Args:
@@ -227,21 +277,20 @@ def run(plan: DevPlan, open_console: Callable[[Broker, BrokerPool | None], str])
     """
     raise_open_files_limit()
     settings = settings_of(plan)
-    load_records = read_records_option(plan.records, is_persistent=plan.data_dir is not None)
-    data_dir = None
-    if plan.data_dir is None:
+    paths = data_paths(plan)
+    load_records = read_records_option(plan.records, plan.record_form, is_persistent=paths is not None)
+    if paths is None:
         drop_root()
     else:
-        paths = from_data_dir(plan.data_dir)
         drop_root([*paths.log_dirs, paths.store_dir], paths.parents)
-        (data_dir,) = paths.parents
     with exit_code_queue() as exit_codes, ExitStack() as stack:
-        if data_dir is not None:
+        if paths is not None and plan.data_dir is not None:
+            (data_dir,) = paths.parents
             if "zookeeper.connect" not in settings:
                 reject_cluster_directory(DiskFiles(), data_dir)
             stack.enter_context(ignored_by_git(DiskFiles(), data_dir))
         security = Security() if plan.kerberos is None else kerberos_security(plan.kerberos, settings)
-        broker = _start_broker(plan, settings, security)
+        broker = _start_broker(plan, settings, security, paths)
         stack.callback(broker.stop)  # The end of a `with` block would warn about unused faults.
         load_records(broker)
         broker.report_loaded()
@@ -259,11 +308,17 @@ def run(plan: DevPlan, open_console: Callable[[Broker, BrokerPool | None], str])
         if security.uses_kerberos:
             _, script = write_client_files(security, broker.bootstrap_servers)
             endpoints += f"; Kerberos variables in {script}"
+        location = plan.data_dir or (",".join(paths.log_dirs) if paths else "memory")
         # Programs parse this line, so its existing parts must not change.
-        line = f"pykbroker is ready on {broker.bootstrap_servers}; data in {plan.data_dir or 'memory'}"
+        line = f"pykbroker is ready on {broker.bootstrap_servers}; data in {location}"
         if [each.name for each in broker.listeners] != ["PLAINTEXT"]:
             line += f"; listeners {', '.join(map(str, broker.listeners))}"
-        line += f"; console in the browser at {open_console(broker, pool)}{endpoints}"
+        access = ConsoleAccess(
+            broker.bootstrap_servers,
+            client_settings=lambda: broker.client_settings("java"),
+            registry_url=lambda: broker.schema_registry_url if broker.has_schema_registry else None,
+        )
+        line += f"; console in the browser at {open_console(broker, pool, access)}{endpoints}"
         gc.freeze()
         gc.enable()
         print_status(line)

@@ -168,7 +168,9 @@ def list_records(broker: Broker, request: ControlRequest) -> Any:
     """Return the records of `?topic=orders`, up to 10,000. `count=2` waits for two. As in `pykbroker export`, data that
     is not UTF-8 appears as `{"base64": "AAAAAAf/"}`.
     """
-    matching = broker.records(**wait_arguments("records", request, json_faults.parameters(Broker.records)))
+    known = json_faults.parameters(Broker.records)
+    del known["where"]  # A query cannot hold a function.
+    matching = broker.records(**wait_arguments("records", request, known))
     size = sum(len(each.key or b"") + len(each.value or b"") for each in matching)
     if len(matching) > MAX_RECORDS or size > MAX_RECORD_BYTES:
         limit = f"{MAX_RECORDS} records and {MAX_RECORD_BYTES} bytes"

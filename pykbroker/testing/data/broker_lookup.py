@@ -67,6 +67,7 @@ class Node:
     Args:
         cluster: Identifies the metadata store, or is None for a standalone broker.
         expire_session: Lets the other brokers notice at once that this one was killed.
+        is_member_connected: Takes a group and a member ID, and returns whether that member's client is connected.
     """
 
     def __init__(
@@ -76,7 +77,9 @@ class Node:
         cluster: Hashable,
         expire_session: Callable[[], None],
         faults: NodeFaults,
+        is_member_connected: Callable[[str, str], bool],
     ) -> None:
+        self.is_member_connected = is_member_connected
         self.faults = faults
         self.supervisor = supervisor
         self.call = loop.call

@@ -5,7 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any
 
-from pykbroker.testing.data.broker_lookup import Router
+from pykbroker.errors import ApiError
+from pykbroker.testing.data.broker_lookup import NotYet, Router
+from pykbroker.testing.data.group_contents import absent_members
 from pykbroker.testing.requests import Request
 
 LATEST_TIMESTAMP = -1
@@ -18,6 +20,7 @@ class ConsumerHistory:
     """The requests of a group's clients. Fetch and ListOffsets name no group, so they are selected by client ID."""
 
     def __init__(self, router: Router, group: str, topic: str = "") -> None:
+        self._router = router
         self._group = group
         self._topic = topic
         nodes = {*router.targets(), *router.targets()[0].others()}
@@ -65,7 +68,22 @@ class ConsumerHistory:
             return "the consumer has not joined; check that its topics exist, and that it polls"
         return None
 
+    def explain_absent_members(self) -> str | None:
+        """Return which members the group waits for, although their clients are gone."""
+        try:
+            absent = absent_members(self._router, self._group)
+        except (NotYet, ApiError):  # The group has no coordinator.
+            return None
+        if not absent:
+            return None
+        return (
+            f"the group waits for {', '.join(each.member_id for each in absent)}, whose client is gone, until its session"
+            f" expires; faults.expire_session({self._group!r}, {absent[0].client_id!r}) ends the wait"
+        )
+
     def likely_cause(self) -> str | None:
+        if absent := self.explain_absent_members():
+            return absent
         commits = self._of_group("OffsetCommit", "TxnOffsetCommit")
         if commits and commits[-1].errors:
             return f"the last commit failed with {commits[-1].errors[0]}"

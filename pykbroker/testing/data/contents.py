@@ -10,11 +10,9 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from itertools import islice
 from typing import TYPE_CHECKING, NamedTuple
-from zlib import crc32
 
 import trio
 
-from pykbroker.client.partitioner import murmur2
 from pykbroker.core.cluster.image import ClusterImage
 from pykbroker.core.cluster.topics import is_internal
 from pykbroker.core.controller.topic_creation_rules import NewTopic
@@ -23,6 +21,7 @@ from pykbroker.core.transactions.states import DECIDED, IDLE
 from pykbroker.errors import ApiError
 from pykbroker.log.batches.validate import AppendOrigin
 from pykbroker.server.partitions.partition_reads import READ_COMMITTED, READ_UNCOMMITTED, PartitionRead
+from pykbroker.testing.data.record_form import check_partitioner
 from wire.errors import ErrorCode
 from wire.records.batch import iterate_batches
 from wire.records.compression import MAX_LIMIT
@@ -37,7 +36,7 @@ SCHEMAS_TOPIC = "_schemas"
 READ_BYTES = 1024 * 1024
 POLL_INTERVAL_S = 0.002
 MAX_HINT_NAMES = 10
-TEMPORARY_CLIENT_TIMEOUT_MS = 60_000  # For members and producers that faults create.
+TEMPORARY_CLIENT_TIMEOUT_MS = 60_000  # For the producers that faults create.
 
 Data = str | bytes | None  # Strings are encoded as UTF-8.
 Headers = Mapping[str, Data] | Iterable[tuple[str, Data]]
@@ -216,16 +215,14 @@ def build_batches(records: Sequence[Record], limit: int) -> Iterator[bytes]:
         yield from build_batches(records[start : start + step], limit)
 
 
-def hash_key(partitioner: str, key: bytes | None, partition: int) -> int:
-    """Return the number whose remainder is the key's partition, or raise ValueError."""
+def check_partitioned(partitioner: str, key: bytes | None, partition: int | None) -> None:
+    """Raise ValueError unless a partitioner can choose the partition of a record."""
     __tracebackhide__ = True
-    if partitioner not in ("murmur2", "crc32"):
-        raise ValueError(f'partitioner must be "murmur2" or "crc32", not {partitioner!r}')
+    check_partitioner(partitioner)
     if partition:
         raise ValueError("give either partition or partitioner")
     if key is None or (not key and partitioner == "crc32"):  # Clients choose any partition for these.
         raise ValueError(f"the partitioner {partitioner} needs a key")
-    return crc32(key) if partitioner == "crc32" else murmur2(key) & 0x7FFF_FFFF
 
 
 def as_bytes(data: Data) -> bytes | None:

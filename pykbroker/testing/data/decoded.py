@@ -37,11 +37,14 @@ class DecodedRecord(NamedTuple):
     headers: tuple[Header, ...]
 
 
-def decoded_records(records: Iterable[StoredRecord], url: str, security: Security) -> list[DecodedRecord]:
-    """Decode records with the schema registry at `url`. A ValueError names the record that cannot be decoded."""
-    __tracebackhide__ = True
+def registry_client(url: str, security: Security) -> RegistryClient:
     trust = ssl.create_default_context(cafile=certificates().ca) if security.tls else None
-    source = RegistryClient(url, trust)
+    return RegistryClient(url, trust)
+
+
+def decoded_records(records: Iterable[StoredRecord], source: RegistryClient) -> list[DecodedRecord]:
+    """Decode records. A ValueError names the record that cannot be decoded."""
+    __tracebackhide__ = True
     decoded = []
     for record in records:
         parts = {}

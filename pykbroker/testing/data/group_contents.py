@@ -6,14 +6,16 @@ and raise `NotYet` instead of returning an incomplete result.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING, NamedTuple
 
 from pykbroker.core.cluster.topics import OFFSETS_TOPIC
-from pykbroker.core.groups.commands import ListGroups
+from pykbroker.core.groups.commands import NO_GENERATION, CommitOffsets, ListGroups, OffsetToCommit
+from pykbroker.errors import ApiError
 from pykbroker.server.partitions.partition_reads import READ_COMMITTED
 from pykbroker.testing.data.broker_lookup import NotYet, Router
 from pykbroker.testing.data.contents import Group, Member, led_partition, read_all
+from wire.errors import ErrorCode
 
 if TYPE_CHECKING:
     from pykbroker.assembly.broker import Broker as Server
@@ -74,6 +76,13 @@ def assignment(router: Router, group: str) -> tuple[str, list[Member]] | None:
     return None if node is None else router.ask(node, lambda server: access(server).assigned_members(group))
 
 
+def absent_members(router: Router, group: str) -> list[Member]:
+    """Return the members whose clients have disconnected without leaving the group."""
+    node = router.coordinator(OFFSETS_TOPIC, group)
+    _, members = assignment(router, group) or ("", [])
+    return [each for each in members if node and not node.is_member_connected(group, each.member_id)]
+
+
 def lag(router: Router, group: str, topic: str) -> int:
     """Return how many offsets of a topic the group has not committed."""
     node = router.coordinator(OFFSETS_TOPIC, group)
@@ -88,7 +97,48 @@ def lag(router: Router, group: str, topic: str) -> int:
     )
 
 
+def set_offsets(router: Router, group: str, topic: str, offsets: int | Mapping[int, int]) -> None:
+    __tracebackhide__ = True
+    router.partition(topic, 0)
+    image = router.image().topics[topic]
+    by_partition = (
+        offsets if isinstance(offsets, Mapping) else dict.fromkeys(range(len(image.partitions)), offsets)
+    )
+    for index, offset in by_partition.items():
+        router.partition(topic, index)
+        if not isinstance(offset, int) or offset < 0:
+            raise ValueError(f"an offset must be an integer of at least 0, not {offset!r}")
+    rows = tuple(
+        OffsetToCommit(topic, index, offset, topic_id=image.topic_id)
+        for index, offset in by_partition.items()
+    )
+
+    def commit() -> None:
+        __tracebackhide__ = True
+        node = router.coordinator(OFFSETS_TOPIC, group)
+        if node is None:
+            router.ask(router.controller(), create_offsets_topic)
+            raise NotYet(f"{OFFSETS_TOPIC} is being created")
+        router.ask(node, commit_offsets, CommitOffsets(group, "", None, NO_GENERATION, rows))
+
+    router.retry(commit)
+
+
 # --- on the responsible broker
+
+
+async def create_offsets_topic(server: Server) -> None:
+    await server.controller.topic_auto_creation.ensure_coordinators(OFFSETS_TOPIC)
+
+
+async def commit_offsets(server: Server, command: CommitOffsets) -> None:
+    """Commit as an admin client does, or raise ApiError."""
+    result = await server.groups.submit(command.group_id, command)
+    for code in result if isinstance(result, list) else [result]:
+        if code is ErrorCode.UNKNOWN_MEMBER_ID:
+            raise ApiError(code, f"the group {command.group_id} has members; close its consumers first")
+        if code:
+            raise ApiError(code)
 
 
 async def group_names(server: Server, indexes: Iterable[int]) -> list[str]:

@@ -8,19 +8,20 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
 
 from pykbroker.client.errors import CommandError, print_notice
 from pykbroker.client.record_chunks import RecordChunk
-from pykbroker.client.record_files.import_options import ImportOptions
+from pykbroker.client.record_files.import_options import ImportOptions, MixedTopics
 from pykbroker.client.record_files.import_source import read_source, spark_parts
 from pykbroker.client.record_files.partitioning import assign_partitions
 from pykbroker.client.record_files.segment_files import LOG_DIRECTORY, segments_in
 from pykbroker.core.cluster.topics import invalid_topic_name, is_internal
 from pykbroker.errors import ApiError, ExitCode, StartError
 from pykbroker.testing.data import contents
+from pykbroker.testing.data.record_form import RecordForm, partition_of_key
 from pykbroker.testing.data.reset import set_topic_config
 from pykbroker.text.paths import parse_path
 from pykbroker.text.words import pluralize
@@ -29,9 +30,11 @@ if TYPE_CHECKING:
     from pykbroker.assembly.broker import Broker as Server
     from pykbroker.testing.data_api import DataApi
 
-RECORD_FILE = re.compile(r"(.+)\.(?:jsonl?|ndjson|csv|tsv|parquet)", re.IGNORECASE)
+RECORD_FILE = re.compile(r"(.+)\.(?:jsonl?|ndjson|csv|tsv|txt|parquet)", re.IGNORECASE)
 NOT_DATA = re.compile(r"[._].*|README.*", re.IGNORECASE)
 """The files in a folder that are skipped. Any other file must have records."""
+NEVER_DATA = re.compile(r"\..*|(_|README).*\.txt", re.IGNORECASE)
+"""Those of them that are skipped even with the suffix of a file of records."""
 
 
 class TopicRecords(NamedTuple):
@@ -40,23 +43,53 @@ class TopicRecords(NamedTuple):
     topic: str
     chunks: list[RecordChunk]
     read_ms: int
+    partitioner: str
 
     @property
     def size(self) -> int:
         return sum(chunk.count for chunk in self.chunks)
 
 
-def read_records(topic: str, paths: Iterable[str], now_ms: int) -> TopicRecords:
+class Source(NamedTuple):
+    """A file to load. With `keeps_topics`, `topic` applies only to the records that name none."""
+
+    topic: str
+    path: str
+    keeps_topics: bool = False
+
+
+def read_records(topic: str, paths: Sequence[str], now_ms: int, form: RecordForm) -> TopicRecords:
     """Read the files of one topic. Raise CommandError."""
-    if reason := invalid_topic_name(topic):
-        raise CommandError(reason)
-    if is_internal(topic):
-        raise CommandError(f"{topic} is internal: only the broker writes to it")
-    chunks = []
-    for path in paths:
-        options = ImportOptions(now_ms=now_ms)
-        chunks += [chunk for chunk in read_source(path, topic, options) if not chunk.is_aborted]
-    return TopicRecords(topic, chunks, now_ms)
+    (records,) = read_sources([Source(topic, path) for path in paths], now_ms, form)
+    return records
+
+
+def read_sources(sources: Sequence[Source], now_ms: int, form: RecordForm) -> list[TopicRecords]:
+    """Read files, and return their records by topic. Raise CommandError."""
+    by_topic: dict[str, list[RecordChunk]] = {}
+    for source in sources:
+        options = ImportOptions(
+            is_table=form.form == "table",
+            key_column=form.key_column,
+            is_lines=form.form == "lines",
+            key_separator=form.key_separator,
+            now_ms=now_ms,
+            keeps_topics=source.keeps_topics,
+            lines_hint=f"{form.spell('lines')} loads each line as a value",
+            table_hint=f"{form.spell('table')} loads each row of a table as a JSON object",
+        )
+        chunks = [chunk for chunk in read_source(source.path, source.topic, options) if not chunk.is_aborted]
+        if not chunks:
+            by_topic.setdefault(source.topic, [])
+        for chunk in chunks:
+            by_topic.setdefault(source.topic if chunk.topic is None else chunk.topic, []).append(chunk)
+
+    for topic in by_topic:
+        if reason := invalid_topic_name(topic):
+            raise CommandError(reason)
+        if is_internal(topic):
+            raise CommandError(f"{topic} is internal: only the broker writes to it")
+    return [TopicRecords(topic, chunks, now_ms, form.partitioner) for topic, chunks in by_topic.items()]
 
 
 def write_records(api: DataApi, records: TopicRecords) -> None:
@@ -80,7 +113,8 @@ def write_records(api: DataApi, records: TopicRecords) -> None:
                 f"the file has partition {needed - 1}, but topic {name} has {pluralize(topic.partitions, 'partition')}"
             )
         keep_old_records(api, topic, records)
-        for partition, chunk in assign_partitions(records.chunks, topic.partitions, False, name):
+        choose = partial(partition_of_key, records.partitioner)
+        for partition, chunk in assign_partitions(records.chunks, topic.partitions, False, name, choose):
             api._leader(name, partition).run(contents.append, name, partition, chunk.decode())
     except BaseException:
         # Otherwise the next startup with this data directory would take the topic for loaded.
@@ -111,36 +145,35 @@ def keep_old_records(api: DataApi, topic: contents.Topic, records: TopicRecords)
 # --- the option --records
 
 
-def read_option(values: Sequence[str], now_ms: int) -> list[TopicRecords]:
+def read_option(values: Sequence[str], now_ms: int, form: RecordForm) -> list[TopicRecords]:
     """Read the files that --records names, each as TOPIC=PATH or as a path whose names are the topics. Raise StartError."""
-    paths: dict[str, list[str]] = {}
     try:
-        for value in values:
-            for topic, path in topic_paths(value):
-                paths.setdefault(topic, []).append(path)
-        return [read_records(topic, of_topic, now_ms) for topic, of_topic in paths.items()]
+        return read_sources([source for value in values for source in option_sources(value)], now_ms, form)
+    except MixedTopics as error:
+        hint = "`--records FILE`, without a topic, loads each record into the topic that it names"
+        raise StartError(f"--records: {error}; {hint}", ExitCode.DATAERR) from None
     except CommandError as error:
         raise StartError(f"--records: {error}", ExitCode.DATAERR) from None
     except OSError as error:
         raise StartError(f"--records: {error.filename}: {error.strerror}", ExitCode.NOINPUT) from None
 
 
-def topic_paths(value: str) -> list[tuple[str, str]]:
-    """Return the topics of one --records, each with its path. Raise CommandError or OSError."""
+def option_sources(value: str) -> list[Source]:
+    """Return the files of one --records. Raise CommandError or OSError."""
     topic, equals, path = value.partition("=")
     has_topic = equals and not os.path.exists(value)
     path = parse_path(path if has_topic else value)
     os.stat(path)
     if has_topic:
-        return [(topic, path)]
+        return [Source(topic, path)]
     if topic_of(path) is None and os.path.isdir(path):
         found = list(dict.fromkeys(folder_topics(path)))
         if not found:
             raise CommandError(f"{path}: it has no files of records, such as orders.jsonl")
-        return found
+        return [Source(*each) for each in found]
     if (named := topic_of(path)) is None:
         raise CommandError(f"{path}: its name does not give a topic; write TOPIC={path}")
-    return [(named, path)]
+    return [Source(named, path, keeps_topics=True)]
 
 
 def topic_of(path: str) -> str | None:
@@ -160,13 +193,13 @@ def folder_topics(folder: str) -> Iterator[tuple[str, str]]:
         partition = LOG_DIRECTORY.fullmatch(name)
         if partition and os.path.isdir(path) and segments_in(path):
             yield partition[1], folder
-        elif not name.startswith(".") and (topic := topic_of(path)) is not None:
+        elif not NEVER_DATA.fullmatch(name) and (topic := topic_of(path)) is not None:
             yield topic, path
         elif os.path.isdir(path) and not os.listdir(path):
             continue  # An export has such a directory for an empty partition.
         elif not NOT_DATA.fullmatch(name):
             raise CommandError(
-                f"{path}: it is not JSON, CSV, Parquet or a folder of parts or segments; convert it, or begin its name"
+                f"{path}: it is not JSON, CSV, text, Parquet or a folder of parts or segments; convert it, or begin its name"
                 " with _ to skip it"
             )
 

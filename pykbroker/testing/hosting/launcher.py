@@ -123,12 +123,16 @@ class Launcher:
             self._stops.append(_Resource(service, stop))
 
     def store(
-        self, service: str, key: Hashable = None, four_letter_words: frozenset[str] | None = None
+        self,
+        service: str,
+        key: Hashable = None,
+        four_letter_words: frozenset[str] | None = None,
+        directory: str | None = None,
     ) -> MetadataStore:
         """Return the metadata store with this key for a service to use, and start it if it does not run."""
         with self._lock:
             if key not in self._stores:
-                self._stores[key] = MetadataStore(four_letter_words), []
+                self._stores[key] = MetadataStore(four_letter_words, directory), []
             store, users = self._stores[key]
             users.append(service)
             self.own(service, partial(self._release_store, service, key))

@@ -1,4 +1,4 @@
-"""The in-memory metadata store of a cluster, which takes the place of a ZooKeeper ensemble or a KRaft quorum.
+"""The in-process metadata store of a cluster, which takes the place of a ZooKeeper ensemble or a KRaft quorum.
 
 Brokers reach it through socket pairs inside this process. It has a TCP port only where a ZooKeeper service publishes one.
 Otherwise no other program can reach the metadata, however weak or strong the brokers' controller security is.
@@ -14,9 +14,10 @@ import trio
 
 from pykbroker.core.cluster.znodes import broker_path
 from pykbroker.machine.clock import SystemClock
+from pykbroker.machine.files import DiskFiles
 from pykbroker.machine.network import ListeningSocket
 from pykbroker.machine.world import World
-from pykbroker.server.cluster.broker_stores import MAX_OPERATIONS, open_database
+from pykbroker.server.cluster.broker_stores import MAX_OPERATIONS, open_database, open_errors
 from pykbroker.testing.broker import IN_MEMORY
 from pykbroker.testing.clock import VirtualClock
 from pykbroker.testing.hosting.loop import LoopThread
@@ -33,15 +34,24 @@ class MetadataStore:
 
     Args:
         four_letter_words: The commands that its ports allow; None allows all.
+        directory: Where it stores the metadata. By default, that is in memory.
+
+    Raises:
+        StartError: The directory cannot be opened.
     """
 
-    def __init__(self, four_letter_words: frozenset[str] | None = None) -> None:
+    def __init__(self, four_letter_words: frozenset[str] | None = None, directory: str | None = None) -> None:
         self._limits = Limits(
             max_connections_per_ip=0, max_operations=MAX_OPERATIONS, four_letter_words=four_letter_words
         )
         self._clock = VirtualClock(SystemClock().now_ms(), rate=1.0, jumps=False, seed=None)
-        world = World(self._clock, MemoryDisk(now_ms=self._clock.now_ms), UnpatchedNetwork(), InlineThreads())
-        self._database = open_database(IN_MEMORY.store_dir, world, "background")
+        files = MemoryDisk(now_ms=self._clock.now_ms) if directory is None else DiskFiles()
+        world = World(self._clock, files, UnpatchedNetwork(), InlineThreads())
+        path = directory or IN_MEMORY.store_dir
+        with open_errors(path, "Delete the data directory"):
+            self._database = open_database(path, world, "background" if directory is None else "always")
+            # The brokers of an earlier start ended with its process.
+            self._database.close_stale_sessions(include_network_sessions=True)
         self._scope = trio.CancelScope()
         self.is_reachable = True
         self._loop = LoopThread(self._serve, self._clock)
@@ -56,6 +66,7 @@ class MetadataStore:
                 self._nursery.start_soon(self._server.run)
                 await trio.lowlevel.checkpoint()
                 ready()
+        await self._database.close()
 
     def connect(self) -> trio.abc.Stream:
         """Open a connection from another thread's event loop.

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from collections import deque
 from collections.abc import Callable, Hashable, Mapping, Sequence
 from functools import partial
@@ -42,12 +43,16 @@ if TYPE_CHECKING:
 logger = get_logger(__package__)
 
 CREATE_TOPICS = "pykbroker.create.topics"
+STORE_NAME = "cluster-metadata"  # It is in the folder of the first service that uses the store.
 
 
 class Stack:
     """The running services. The constructor returns when all of them are ready.
 
     Further services can be added and removed later. Services that name the same `store` key share their metadata.
+
+    Args:
+        data_dir: The folder in which each service has a folder for its data. By default, the data is in memory.
 
     Attributes:
         brokers: By name; the first one belongs to the exported cluster.
@@ -60,7 +65,8 @@ class Stack:
         StartError: A service could not start. Nothing is left running.
     """
 
-    def __init__(self, spec: StackSpec) -> None:
+    def __init__(self, spec: StackSpec, data_dir: str | None = None) -> None:
+        self.data_dir = data_dir
         self.brokers: dict[str, StackBroker] = {}
         self.registry_urls: dict[str, str] = {}
         self.addresses: list[tuple[str, str]] = []
@@ -116,7 +122,11 @@ class Stack:
 
     def use_store(self, service: str, store: Hashable, words: frozenset[str] | None = None) -> MetadataStore:
         """Keep a metadata store, which allows the four-letter `words`, running until this service is removed."""
-        return self._launcher.store(service, store, words)
+        directory = self._directory_of(service)
+        return self._launcher.store(service, store, words, directory and os.path.join(directory, STORE_NAME))
+
+    def _directory_of(self, service: str) -> str | None:
+        return self.data_dir and os.path.join(self.data_dir, service)
 
     def add_zookeeper(
         self, service: str, store: Hashable, ports: Sequence[int], words: frozenset[str] | None = None
@@ -157,11 +167,13 @@ class Stack:
             settings = {**spec.settings, **overrides}
             if store is not None:
                 settings.pop("zookeeper.connect", None)
-            broker = StackBroker(settings, network, chroot, disk, name=name or None)
+            broker = StackBroker(
+                settings, network, chroot, disk, name=name or None, data_dir=self._directory_of(name)
+            )
         broker.requests.on_evict = self.activity.add
         self._launcher.own(name, broker.requests.clear)  # This completes `activity`.
         self._launcher.own(name, lambda: self.race_hits.extend(broker.race_hits))
-        self._launcher.own(name, broker.discard)
+        self._launcher.own(name, broker.discard if self.data_dir is None else broker.stop)
         self.brokers[name] = broker
         self.addresses += [(name or "broker", str(listener)) for listener in broker.listeners]
         return broker

@@ -25,16 +25,17 @@ def run_setup(plan: Plan, stack: Stack) -> None:
     """Run each service's command and hooks in dependency order, and log what was not applied.
 
     Raises:
-        StartError: A command that affects security was not applied.
+        StartError: A command that changes the cluster was not applied.
     """
+    may_repeat = stack.data_dir is not None
     for service, command in plan.commands:
         _start_late_registries(plan, stack, service.dependencies)
         network = partial(_endpoints, plan, stack, service)
-        failures = [(service.command_key, each) for each in command.finish(network)]
+        failures = [(service.command_key, each) for each in command.finish(network, may_repeat=may_repeat)]
         for hook in service.hooks:
-            failures += [(hook.key, each) for each in _run_hook(service, hook, network)]
+            failures += [(hook.key, each) for each in _run_hook(service, hook, network, may_repeat)]
         for key, failure in failures:
-            if failure.affects_security:
+            if failure.is_fatal:
                 service.report.error(
                     key, f"{failure.message}; change the command, or leave out the service with --skip"
                 )
@@ -57,10 +58,10 @@ def _start_late_registries(plan: Plan, stack: Stack, names: Collection[str]) -> 
             stack.add_registry(registry, brokers, is_alone=count == 1)
 
 
-def _run_hook(service: Service, hook: Hook, network: Network) -> list[SetupFailure]:
+def _run_hook(service: Service, hook: Hook, network: Network, may_repeat: bool) -> list[SetupFailure]:
     if hook.key == "healthcheck" and not any(map(CHANGES.search, command_texts(service, hook.argv))):
         return []  # most health checks only read
-    system = SetupSystem(service, service.files, network)
+    system = SetupSystem(service, service.files, network, may_repeat=may_repeat)
     system.apply(hook.argv, service.environment | hook.environment, hook.working_dir)
     return system.failures
 

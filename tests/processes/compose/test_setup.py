@@ -30,6 +30,7 @@ zookeeper:
   image: confluentinc/cp-zookeeper:7.6.0
 """
 CREATE = "kafka-topics --bootstrap-server kafka:29092 --create"
+LIST = "kafka-topics --bootstrap-server kafka:29092 --list"
 
 
 def script(service: str, text: str, image: str = "confluentinc/cp-kafka:7.6.0") -> str:
@@ -139,6 +140,30 @@ def test_unapplied_command_is_a_warning(load: Load, caplog: pytest.LogCaptureFix
 def test_security_command_that_is_not_applied_is_an_error(load: Load, init: str) -> None:
     with pytest.raises(StartError, match=r"^init: command: "), running(load, KAFKA, script("init", init)):
         pass
+
+
+@pytest.mark.parametrize(
+    "skipped",
+    [
+        f"for name in $(echo a,b | sed 's/,/ /'); do {CREATE} --topic $name; done",
+        f"create() {{ {CREATE} --topic $1; }}; for name in $(jq .); do create $name; done",
+        f"jq . | while read name; do {CREATE} --topic $name; done",
+        f"jq . | xargs -n1 {CREATE} --topic",
+        f"my-probe || {CREATE} --topic a",
+        f"if my-probe; then true; else {CREATE} --topic a; fi",
+        "kafka-configs --bootstrap-server kafka:29092 --alter --topic first --add-config $(jq .)",
+    ],
+)
+def test_skipped_change_of_a_topic_is_an_error(load: Load, skipped: str) -> None:
+    init = script("init", f"{CREATE} --topic first; {skipped}")
+    with pytest.raises(StartError, match=r"leave out the service with --skip"), running(load, KAFKA, init):
+        pass
+
+
+def test_existing_topic_and_a_skipped_workload_are_no_errors(load: Load) -> None:
+    init = f"{CREATE} --topic a; {CREATE} --topic a; my-producer --topic a; kafka-console-consumer --topic a"
+    with running(load, KAFKA, script("init", init)) as stack:
+        assert partitions(stack) == {"a": 1}
 
 
 def test_commands_for_zookeeper_reach_a_secured_cluster(load: Load) -> None:
@@ -254,15 +279,15 @@ def test_rpk_describes_a_topic_and_fails_for_a_missing_one(load, caplog):
 @pytest.mark.parametrize(
     ("text", "choice"),
     [
-        (f"my-probe || {CREATE} --topic a", "`kafka-topics` was not run"),
-        (f"my-probe && {CREATE} --topic a", "`kafka-topics` was run"),
-        (f"if ! my-probe | cat; then {CREATE} --topic a; fi", "`kafka-topics` was not run"),
-        (f"my-probe; if [ $? -ne 0 ]; then {CREATE} --topic a; fi", "`kafka-topics` was not run"),
+        (f"my-probe || {LIST}", "`kafka-topics` was not run"),
+        (f"my-probe && {LIST}", "`kafka-topics` was run"),
+        (f"if ! my-probe | cat; then {LIST}; fi", "`kafka-topics` was not run"),
+        (f"my-probe; if [ $? -ne 0 ]; then {LIST}; fi", "`kafka-topics` was not run"),
         (
-            f"has() {{ kafka-console-consumer; }}; until has; do {CREATE} --topic a; done",
+            f"has() {{ kafka-console-consumer; }}; until has; do {LIST}; done",
             "`kafka-topics` was not run",
         ),
-        (f"my-probe; true && {CREATE} --topic a", None),
+        (f"my-probe; true && {LIST}", None),
     ],
 )
 def test_branch_that_a_skipped_command_decides_is_named(load, caplog, text, choice):

@@ -138,12 +138,22 @@ def test_exempt(kafka_broker):
 """
 
 
-def test_mistakes_fail_only_with_kafka_strict(pytester: pytest.Pytester) -> None:
+def test_only_a_test_that_checks_nothing_fails_by_default(pytester: pytest.Pytester) -> None:
     pytester.makepyfile(MISTAKES)
-    run(pytester, "-W", "error", "-k", "not test_setting").assert_outcomes(passed=5, warnings=4)
-    result = run(pytester, "-o", "kafka_strict=true")
-    result.assert_outcomes(passed=1, failed=4, errors=1)
-    result.stdout.fnmatch_lines(["kafka_strict: the fault hold (api=Produce) had no effect*"])
+    result = run(pytester)
+    result.assert_outcomes(passed=5, failed=1, warnings=4)
+    result.stdout.fnmatch_lines(["KafkaTestWarning: the fault hold (api=Produce) had no effect*"])
+    run(pytester, "-p", "no:warnings").assert_outcomes(passed=4, failed=2)
+    run(pytester, "-W", "ignore").assert_outcomes(passed=5, failed=1)
+
+
+def test_kafka_strict_and_filters_decide_which_mistakes_fail(pytester: pytest.Pytester) -> None:
+    pytester.makepyfile(MISTAKES)
+    run(pytester, "-o", "kafka_strict=false").assert_outcomes(passed=6, warnings=5)
+    run(pytester, "-o", "kafka_strict=true").assert_outcomes(passed=1, failed=4, errors=1)
+    run(pytester, "-W", "error").assert_outcomes(passed=1, failed=4, errors=1)
+    lenient = "-W", "error", "-W", "default::pykbroker.testing.KafkaTestWarning"
+    run(pytester, *lenient).assert_outcomes(passed=6, warnings=5)
 
 
 def test_mixin_misuse_is_reported() -> None:

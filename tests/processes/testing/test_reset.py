@@ -173,7 +173,7 @@ def test_undeclared_consumer_is_reset_and_fails_a_strict_test(pytester):
     source = FORGOTTEN_CONSUMER.format(declaration="kafka_session_broker.share()", is_kept=False)
     result = run(pytester, source, "kafka_strict=true")
     result.assert_outcomes(passed=1, failed=1)
-    result.stdout.fnmatch_lines(["kafka_strict: *biller*test_forgets*deleted the group billing*"])
+    result.stdout.fnmatch_lines(["KafkaTestWarning: *biller*test_forgets*deleted the group billing*"])
 
 
 LATE_APPLICATION = """
@@ -280,7 +280,7 @@ def test_expects_a_reset(kafka_broker):
     assert False
 """
     settings = "authorizer.class.name=kafka.security.authorizer.AclAuthorizer\nsuper.users=User:ANONYMOUS"
-    result = run(pytester, source, f"kafka_settings={settings}")
+    result = run(pytester, source, f"kafka_settings={settings}", "kafka_strict=false")
     result.assert_outcomes(passed=2, failed=2)
     (line,) = (each for each in result.outlines if "test_resets removed " in each)
     assert line.partition(" removed ")[2].split(", ") == [
@@ -452,5 +452,5 @@ def test_order(kafka_broker, number):
 
 
 def test_no_connection_is_refused_after_the_summary(pytester):
-    result = run(pytester, UNCLOSED)
+    result = run(pytester, UNCLOSED, "kafka_strict=false")
     assert (result.ret, result.outlines[-1]) == (0, "checked 2")

@@ -54,7 +54,7 @@ def test_before_the_class(client, kafka_broker, number):
     assert kafka_broker.topics["orders"].partitions == 4
     assert kafka_broker.topics["orders"].config == {"cleanup.policy": "compact"}
     assert (kafka_broker.records("orders"), users(client)) == ([], ["session"])
-    kafka_broker.produce("orders", "x", key="k")
+    kafka_broker.produce("orders", "x", key="k", partition=0)
     kafka_broker.create_topic("leftover")
     grant(client, "test")
     resource = admin.ConfigResource("topic", "orders", set_config={"retention.ms": "5"})

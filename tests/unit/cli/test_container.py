@@ -12,7 +12,8 @@ from pykbroker.cli.dev import dev
 from pykbroker.cli.serve import serve
 from pykbroker.config import image_variables
 from pykbroker.config.loading import load
-from pykbroker.testing.control_port.dev import DevPlan, settings_of
+from pykbroker.testing.control_port import dev as running
+from pykbroker.testing.control_port.dev import DevPlan, data_paths, settings_of
 
 
 @pytest.fixture(autouse=True)
@@ -78,10 +79,29 @@ def test_volume_is_used_without_any_variable(volumes: str, tmp_path: Path) -> No
     assert load(environ=os.environ).paths.log_dirs == (str(tmp_path / "data"),)
 
 
-def test_option_of_dev_keeps_the_data_in_memory_with_a_warning(caplog: pytest.LogCaptureFixture) -> None:
+def test_option_of_dev_keeps_the_data_where_serve_has_it(caplog: pytest.LogCaptureFixture) -> None:
     os.environ["KAFKA_LOG_DIRS"] = "/data"
     assert container_arguments(["--control=9191"]) == [*DEV, "--control=9191"]
     settings_of(DevPlan(None, "9191"))
+    assert data_paths(DevPlan(None, "9191")) == load(environ=os.environ).paths
+    assert "Ignoring" not in caplog.text
+
+
+def test_container_without_a_volume_keeps_its_data(monkeypatch, tmp_path, caplog) -> None:
+    container_arguments([])
+    monkeypatch.setattr(running, "CONTAINER_DATA_DIR", str(tmp_path / "data"))
+    assert data_paths(DevPlan(None, None)).log_dirs == (str(tmp_path / "data" / "log"),)
+
+    monkeypatch.setattr(running, "CONTAINER_DATA_DIR", f"{__file__}/data")
+    assert data_paths(DevPlan(None, None)) is None
+    assert "Keeping the data in memory" in caplog.text
+
+
+def test_command_dev_keeps_the_data_in_memory_with_a_warning(caplog: pytest.LogCaptureFixture) -> None:
+    os.environ["KAFKA_LOG_DIRS"] = "/data"
+    container_arguments(["pykbroker", "dev"])
+    settings_of(DevPlan(None, None))
+    assert data_paths(DevPlan(None, None)) is None
     assert "Ignoring log.dirs=/data (from KAFKA_LOG_DIRS)" in caplog.text
 
 

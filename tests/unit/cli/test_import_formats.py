@@ -155,7 +155,7 @@ def test_plain_table_becomes_json_objects(import_file, text, rows):
         ("Exported\nMarch\nid;a\n1;2\n", "if it is a title, add an empty line"),
         ("id,a\n1,2\n3,4,5\n", "line 3: it has 3 fields, but the header has 2"),
         ("sep=;\n", "no header"),
-        ('{"id": 1}\n', "it is JSON, but --table and --key-column apply only to CSV"),
+        ('{"id": 1}\n', "it is JSON, but only CSV can be read as a table"),
     ],
 )
 def test_unclear_table_is_rejected_with_the_reason(import_file, text, expected):

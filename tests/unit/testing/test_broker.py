@@ -84,11 +84,12 @@ def test_records_and_produce_interoperate_with_clients(broker: Broker) -> None:
         (("h", b"x"),),
     )
     assert broker.records("missing") == []
+    assert len(broker.find_mistakes()) == 1
 
 
 def test_topics_and_groups_are_listed(broker: Broker) -> None:
     broker.create_topic("t", partitions=2, config={"cleanup.policy": "compact"})
-    broker.produce("t", b"1", key=b"k")
+    broker.produce("t", b"1", key=b"k", partition=0)
     consume(broker, 1)
     assert list(broker.topics) == ["t"]
     assert broker.topics["t"][1:] == (2, {"cleanup.policy": "compact"})

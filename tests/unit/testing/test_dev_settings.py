@@ -69,7 +69,7 @@ def test_console_of_a_secured_broker_requires_a_token(
 
     monkeypatch.setattr("pykbroker.cli.dev.ConsoleListener", entrance)
     with Broker(sasl=sasl) as broker:
-        assert open_console("0", broker, None) == ("with token" if sasl else "open")
+        assert open_console("0", broker, None, access=None) == ("with token" if sasl else "open")
 
 
 def test_disconnected_members_expire_early_only_in_a_plain_dev(monkeypatch: pytest.MonkeyPatch) -> None:

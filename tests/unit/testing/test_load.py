@@ -3,16 +3,21 @@
 import json
 
 import pytest
+from confluent_kafka import Producer
 
 from pykbroker.errors import ApiError, StartError
 from pykbroker.machine.clock import SystemClock
 from pykbroker.testing import Broker
 from pykbroker.testing.data.loading import load_at_startup, read_option
+from pykbroker.testing.data.record_form import RecordForm
 from tests.programs.dumps.topics import SAMPLES
 from tests.support.cli.fixtures import broker, module_broker, run, run_plain
+from wire.records.json_lines import to_json_line
+from wire.records.record import Record
 
 __all__ = ["broker", "module_broker", "run", "run_plain"]
 
+OPTION = RecordForm(is_option=True)
 OLD = {"value": "old", "timestamp": "2019-05-01T10:00:00Z"}
 
 
@@ -26,7 +31,7 @@ def values(broker, topic="orders"):
 
 
 def load_option(broker, *options, is_persistent=False):
-    load_at_startup(broker, read_option([*map(str, options)], SystemClock().now_ms()), is_persistent)
+    load_at_startup(broker, read_option([*map(str, options)], SystemClock().now_ms(), OPTION), is_persistent)
 
 
 def test_topic_gets_the_partitions_that_the_file_needs(broker, tmp_path):
@@ -148,5 +153,156 @@ def test_bad_option_stops_the_startup(tmp_path, monkeypatch, option, reason, exi
     (tmp_path / "data.bin").write_text("")
     (tmp_path / "empty").mkdir()
     with pytest.raises(StartError, match=reason) as raised:
-        read_option([option], 0)
+        read_option([option], 0, OPTION)
     assert raised.value.exit_code == exit_code
+
+
+SHOP = [
+    {"topic": "customers", "value": "gold"},
+    {"topic": "orders", "value": "a lamp"},
+    {"topic": None, "value": "open"},
+    {"topic": "orders", "value": "a chair"},
+]
+
+
+def write_as(path, documents):
+    if path.suffix != ".parquet":
+        return write(path, *documents)
+    pyarrow = pytest.importorskip("pyarrow")
+    pytest.importorskip("pyarrow.parquet").write_table(pyarrow.Table.from_pylist(documents), path)
+    return path
+
+
+@pytest.mark.parametrize("name", ["shop.jsonl", "shop.parquet"])
+def test_records_go_to_the_topics_that_they_name(broker, tmp_path, name):
+    load_option(broker, write_as(tmp_path / name, SHOP))
+    assert {topic: values(broker, topic) for topic in broker.topics} == {
+        "customers": [b"gold"],
+        "orders": [b"a lamp", b"a chair"],
+        "shop": [b"open"],
+    }
+
+
+def test_given_topic_takes_the_records_of_only_one_other(broker, tmp_path):
+    with pytest.raises(StartError, match=r"several topics .customers, orders.*`--records FILE`"):
+        load_option(broker, f"copy={write(tmp_path / 'shop.jsonl', *SHOP)}")
+    load_option(broker, f"copy={write(tmp_path / 'shop.jsonl', *SHOP[1:])}")
+    assert ([*broker.topics], len(values(broker, "copy"))) == (["copy"], 3)
+
+
+@pytest.mark.parametrize(
+    ("topic", "reason"),
+    [(7, "line 1: topic must be a string"), ("a b", "a b"), ("__consumer_offsets", "internal")],
+)
+def test_bad_topic_in_a_file_stops_the_startup(tmp_path, topic, reason):
+    with pytest.raises(StartError, match=reason):
+        read_option([str(write(tmp_path / "a.jsonl", {"topic": topic, "value": "a"}))], 0, OPTION)
+
+
+@pytest.mark.parametrize("layout", ["%s\n%s\n", "%s\n\n%s\n", "[\n%s,\n%s\n]"])
+@pytest.mark.parametrize("key", ['{"id":42}', '{ "a" : "\\u00e9}", "key":[1.0] }', "[1,2]"])
+def test_json_key_keeps_its_bytes(broker, tmp_path, layout, key):
+    path = tmp_path / "a.json"
+    path.write_text(layout % (f'{{"key":{key},"value":"a"}}', f'{{"value": {{"key": [3]}}, "Key" : {key} }}'))
+    broker.load("orders", path)
+    assert [each.key for each in broker.records("orders")] == [key.encode()] * 2
+
+
+def test_key_that_spans_lines_is_stored_on_one(broker, tmp_path):
+    path = tmp_path / "a.json"
+    path.write_text(json.dumps({"key": {"id": 42}, "value": "a"}, indent=2))
+    broker.load("orders", path)
+    assert broker.records("orders")[0].key == b'{"id": 42}'
+
+
+@pytest.mark.parametrize("name", ["a.jsonl", "a.parquet"])
+def test_records_with_and_without_a_partition_keep_their_order(broker, tmp_path, name):
+    partitions = [None, 0, None, 0, 0]
+    documents = [{"key": "k", "value": str(at), "partition": each} for at, each in enumerate(partitions)]
+    broker.load("orders", write_as(tmp_path / name, documents))
+    assert values(broker) == [b"0", b"1", b"2", b"3", b"4"]
+
+
+@pytest.mark.parametrize("topics", [["a"], ["a", "b"]])
+def test_exports_return_to_their_topics(broker, tmp_path, topics):
+    path = tmp_path / "dump.jsonl"
+    path.write_text(
+        "".join(to_json_line(each, 0, Record(0, 5, None, each.encode()), False) for each in topics)
+    )
+    load_option(broker, path)
+    assert {topic: values(broker, topic) for topic in broker.topics} == {
+        each: [each.encode()] for each in topics
+    }
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+@pytest.mark.parametrize("ending", ["\n", "\r\n"])
+def test_lines_become_values_with_their_bytes(broker, tmp_path, encoding, ending):
+    lines = ['k|{"price":19.90,"value":1}', "", "|é|", ""]
+    (path := tmp_path / "a.txt").write_bytes(ending.join(lines).encode(encoding))
+    broker.load("whole", path, form="lines")
+    assert values(broker, "whole") == [line.encode() for line in lines if line]
+    broker.load("keyed", path, form="lines", key_separator="|")
+    assert [(each.key, each.value) for each in broker.records("keyed")] == [
+        (b"k", b'{"price":19.90,"value":1}'),
+        (b"", "é|".encode()),
+    ]
+
+
+def test_rows_of_a_table_become_json(broker, tmp_path):
+    (path := tmp_path / "a.csv").write_text("id,item\n7,lamp\n")
+    broker.load("orders", path, form="table", key_column="id")
+    assert [(each.key, each.value) for each in broker.records("orders")] == [
+        (b"7", b'{"id": "7", "item": "lamp"}')
+    ]
+
+
+@pytest.mark.parametrize(
+    ("text", "form"),
+    [
+        ('{"order":1}', "lines"),
+        ('{"sensor":1,"value":3}', "lines"),
+        ('k|{"order":1}', "lines"),
+        ("a book", "lines"),
+        ("id,item\n7,lamp", "table"),
+    ],
+)
+def test_error_names_the_form_that_reads_the_file(broker, tmp_path, text, form):
+    (path := tmp_path / "a.txt").write_text(text)
+    with pytest.raises(ValueError, match=f'form="{form}"'):
+        broker.load("orders", path)
+    with pytest.raises(StartError, match=f"`--records-as {form}`"):
+        load_option(broker, path)
+    assert broker.load("orders", path, form=form) == 1
+
+
+@pytest.mark.parametrize(
+    ("arguments", "reason"),
+    [
+        ({"form": "lines", "key_separator": ":"}, "line 2: there is no ':'"),
+        ({"key_separator": ":"}, 'needs form="lines"'),
+        ({"form": "lines", "key_column": "id"}, 'needs form="table"'),
+        ({"form": "text"}, "form must be"),
+        ({"partitioner": "fnv"}, "partitioner must be"),
+    ],
+)
+def test_bad_form_loads_nothing(broker, tmp_path, arguments, reason):
+    (path := tmp_path / "a.txt").write_text("k:a\nb\n")
+    with pytest.raises(ValueError, match=reason):
+        broker.load("orders", path, **arguments)
+    assert not broker.topics
+
+
+def test_crc32_places_keys_as_confluent_kafka_does(broker, tmp_path):
+    keys = [str(number) for number in range(20)]
+    broker.create_topic("orders", 7)
+    broker.load(
+        "orders",
+        write(tmp_path / "a.jsonl", *({"key": key, "value": ""} for key in keys)),
+        partitioner="crc32",
+    )
+    producer = Producer(broker.client_settings())
+    for key in keys:
+        producer.produce("orders", "", key)
+    producer.flush()
+    assert len({(each.key, each.partition) for each in broker.records("orders", 40)}) == 20

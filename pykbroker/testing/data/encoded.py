@@ -1,0 +1,36 @@
+"""Encodes keys and values with their schemas, for `broker.produce(topic, value, encoded=True)`."""
+
+from __future__ import annotations
+
+import json
+import os
+from collections.abc import Sequence
+
+from pykbroker.errors import StartError
+from pykbroker.registry.values.client import RegisteredSchema, RegistryClient
+from pykbroker.registry.values.schema_files import SchemaFiles
+from pykbroker.registry.values.serde import Serializer
+
+SchemaPath = str | os.PathLike[str] | None
+
+
+def encode_all(
+    source: RegistryClient, topic: str, part: str, items: Sequence[object], path: SchemaPath
+) -> list[bytes | None]:
+    """Encode keys or values, as `part` says, with the schema in a file or else with the latest one. Raise ValueError."""
+    __tracebackhide__ = True
+    schema = find_schema(source, f"{topic}-{part}", path)
+    serializer = Serializer(lambda: schema, part)
+    return [None if item is None else serializer.serialize(json.dumps(item)) for item in items]
+
+
+def find_schema(source: RegistryClient, subject: str, path: SchemaPath) -> RegisteredSchema:
+    __tracebackhide__ = True
+    if path is None:
+        return source.latest(subject)
+    try:
+        return source.register(
+            subject, SchemaFiles(os.fspath(path), "the schema").register_dependencies(source)
+        )
+    except (ValueError, StartError) as error:
+        raise ValueError(f"{path}: {error}") from None
