@@ -127,13 +127,8 @@ class Cluster:
         if not isinstance(command_config, ClientSettings):
             command_config = read_client_settings(command_config)
         cluster = cls(bootstrap_server, command_config, options, connect)
-        try:
-            addresses = parse_addresses(bootstrap_server, command_config.protocol)
-        except ValueError as error:
-            raise ConfigError("--bootstrap-server", bootstrap_server, str(error)) from None
         failure = None
-        for host, port in addresses:
-            address = host or "localhost", port
+        for address in bootstrap_addresses(bootstrap_server, command_config):
             try:
                 cluster._broker(address)
             except CommandError as error:
@@ -210,6 +205,10 @@ class Cluster:
         if not self._addresses:
             self.metadata(MetadataRequest(topics=[]))
         return sorted(self._addresses)
+
+    def skips(self, node: int) -> bool:
+        """Return whether requests to all brokers or all leaders omit this one, because it is known not to respond."""
+        return False
 
     def supports(self, request: type[TypedMessage], versions: Versions | None = None) -> bool:
         """Return whether the bootstrap broker supports the request."""
@@ -326,6 +325,15 @@ class RetryingCluster(Cluster):
 
     def send(self, *args: Any, **kwargs: Any) -> Any:
         return retry_while_unavailable(partial(super().send, *args, **kwargs), OSError)
+
+
+def bootstrap_addresses(bootstrap_server: str, client: ClientSettings) -> list[tuple[str, int]]:
+    """Parse the value of --bootstrap-server, or raise ConfigError."""
+    try:
+        addresses = parse_addresses(bootstrap_server, client.protocol)
+    except ValueError as error:
+        raise ConfigError("--bootstrap-server", bootstrap_server, str(error)) from None
+    return [(host or "localhost", port) for host, port in addresses]
 
 
 def retry_while_unavailable(operation: Callable[[], Result], transient: type[OSError]) -> Result:

@@ -49,6 +49,8 @@ def list_all_groups(cluster: Cluster) -> list[ListedGroup]:
     """List the groups of all brokers, sorted by name."""
     groups = []
     for node in cluster.nodes():
+        if cluster.skips(node):
+            continue
         response = cluster.send(ListGroupsRequest(), node)
         require_success(response, f"cannot list the groups of broker {node}")
         groups += [

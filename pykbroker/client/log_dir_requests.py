@@ -56,7 +56,9 @@ def replica_sizes(log_dirs: LogDirs) -> dict[TopicPartition, int]:
     }
 
 
-def partition_sizes(cluster: Cluster, topics: Iterable[MetadataResponseTopic]) -> dict[TopicPartition, int]:
+def partition_sizes(
+    cluster: Cluster, topics: Iterable[MetadataResponseTopic], timeout_s: float = SIZES_TIMEOUT_S
+) -> dict[TopicPartition, int]:
     """Return the bytes of each partition on its leader, if the leader reports them."""
     by_leader: dict[int, list[TopicPartition]] = defaultdict(list)
     for tp, partition in partitions_by_key(topics).items():
@@ -66,7 +68,7 @@ def partition_sizes(cluster: Cluster, topics: Iterable[MetadataResponseTopic]) -
     for leader, partitions in by_leader.items():
         # The leader may be down or lack the API, and the user may lack the DESCRIBE permission on the cluster.
         with suppress(CommandError):
-            sizes |= replica_sizes(describe_log_dirs(cluster, leader, partitions, SIZES_TIMEOUT_S))
+            sizes |= replica_sizes(describe_log_dirs(cluster, leader, partitions, timeout_s))
     return sizes
 
 

@@ -220,7 +220,7 @@ def list_offsets_entries(
     for topic in topics:
         for partition in topic.partitions:
             row = ListOffsetsPartition(partition_index=partition.partition_index, timestamp=time)
-            if partition.leader_id >= 0:
+            if partition.leader_id >= 0 and not cluster.skips(partition.leader_id):
                 by_leader[partition.leader_id][topic.name or ""].append(row)
     entries: dict[TopicPartition, ListOffsetsPartitionResponse] = {}
     for leader, by_topic in by_leader.items():

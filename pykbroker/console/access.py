@@ -4,21 +4,43 @@ from __future__ import annotations
 
 from typing import Any
 
-from pykbroker.client.acl_requests import acl_row, describe_acls
+from pykbroker.client.acl_requests import CLUSTER_NAME, acl_row, describe_acls
 from pykbroker.client.cluster import Cluster
 from pykbroker.client.credentials import describe_credentials
+from pykbroker.client.errors import CommandError
 from pykbroker.console.params import Params
 from pykbroker.core.security.acls import AclFilter
+from wire.errors import ErrorCode
 
 MAX_ROWS = 200  # per response
+ALL_USERS = "User:*"
 
 
 def list_acls(cluster: Cluster, params: Params) -> Any:
-    """List the ACLs whose principal or resource name contains `search`, starting at index `from`."""
-    rows = [
-        acl_row(each) | {"principal": each.entry.principal} for each in describe_acls(cluster, AclFilter())
-    ]
-    return page_of(rows, params, "principal", "name")
+    """List the ACLs whose principal or resource name contains `search`, starting at index `from`.
+
+    `user` selects the ACLs that apply to one user: its own, and those of all users.
+    """
+    user = params.text("user", "")
+    try:
+        acls = describe_acls(cluster, AclFilter())
+    except CommandError as error:
+        if error.code == ErrorCode.SECURITY_DISABLED:
+            return page_of([], params) | {"has_authorizer": False}
+        raise
+    if user:
+        acls = [each for each in acls if each.entry.principal in (f"User:{user}", ALL_USERS)]
+    rows = [acl_row(each) | {"principal": each.entry.principal} for each in acls]
+    return page_of(rows, params, "principal", "name") | {"has_authorizer": True}
+
+
+def has_authorizer(cluster: Cluster) -> bool:
+    """Return whether the cluster checks ACLs. Its lists then silently omit what the user may not describe."""
+    try:
+        describe_acls(cluster, AclFilter(name=CLUSTER_NAME))
+    except CommandError as error:
+        return error.code != ErrorCode.SECURITY_DISABLED
+    return True
 
 
 def list_users(cluster: Cluster, params: Params) -> Any:

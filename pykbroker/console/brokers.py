@@ -7,11 +7,13 @@ from typing import Any
 
 from pykbroker.client.cluster import Cluster
 from pykbroker.client.config_requests import BROKER, DEFAULT
-from pykbroker.client.errors import CommandError, NotFound
+from pykbroker.client.errors import BrokerUnavailable, CommandError, NotFound
 from pykbroker.client.log_dir_requests import describe_log_dirs
 from pykbroker.client.quorum_requests import describe_quorum
+from pykbroker.console.access import has_authorizer
 from pykbroker.console.params import Params
-from pykbroker.console.topics import partition_health, setting_rows
+from pykbroker.console.topics import DETAIL_TIMEOUT_S, partition_health, setting_rows
+from pykbroker.text.addresses import format_address
 from wire.messages.metadata import MetadataRequest
 
 MAX_TOPICS = 200
@@ -19,12 +21,26 @@ MAX_TOPICS = 200
 
 def show_cluster(cluster: Cluster, _: Params) -> Any:
     metadata = cluster.metadata(MetadataRequest(topics=[]))
-    return {"id": metadata.cluster_id, "brokers": len(metadata.brokers), "controller": metadata.controller_id}
+    return {
+        "id": metadata.cluster_id,
+        "brokers": len(metadata.brokers),
+        "controller": metadata.controller_id,
+        "unresponsive": [
+            {"id": node, "address": format_address(cluster.address(node))}
+            for node in cluster.nodes()
+            if cluster.skips(node)
+        ],
+    }
 
 
 def list_brokers(cluster: Cluster, _: Params) -> Any:
     """List the brokers, including offline ones that have replicas, and the unhealthy topics."""
+    # These requests can wait for a disk or for the quorum, so the state of the replicas is read after them.
+    cluster.metadata(MetadataRequest(topics=[]))
+    disks = {node: describe_disks(cluster, node) for node in cluster.nodes()}
+    quorum = quorum_state(cluster)
     metadata = cluster.metadata(MetadataRequest(topics=None, allow_auto_topic_creation=False))
+
     leaders: Counter[int] = Counter()
     replicas: Counter[int] = Counter()
     out_of_sync: Counter[int] = Counter()
@@ -40,30 +56,43 @@ def list_brokers(cluster: Cluster, _: Params) -> Any:
         rows.append(
             {
                 "id": node,
-                "address": None if broker is None else f"{broker.host}:{broker.port}",
+                "address": None if broker is None else format_address((broker.host, broker.port)),
+                "is_unresponsive": cluster.skips(node),
+                "role": role_of(node, metadata.controller_id, quorum),
                 "rack": None if broker is None else broker.rack,
                 "leads": leaders[node],
                 "replicas": replicas[node],
                 "behind": out_of_sync[node],
-                "disks": [] if broker is None else describe_disks(cluster, node),
+                "disks": disks.get(node, []),
             }
         )
-    health_of = {topic.name or "": partition_health(topic.partitions) for topic in metadata.topics}
+    health_of = {topic.name or "": partition_health(cluster, topic.partitions) for topic in metadata.topics}
     unhealthy = [(name, each) for name, each in health_of.items() if any(each.values())]
     unhealthy.sort(key=lambda row: (-row[1]["leaderless"], row[0]))
     return {
         "controller": metadata.controller_id,
         "brokers": rows,
-        "quorum": quorum_state(cluster),
+        "quorum": quorum,
+        "topic_count": len(metadata.topics),
+        "has_authorizer": has_authorizer(cluster),
         "troubled_count": len(unhealthy),
         "troubled": [{"topic": name} | each for name, each in unhealthy[:MAX_TOPICS]],
     }
 
 
+def role_of(node: int, controller: int, quorum: dict[str, Any] | None) -> str | None:
+    """Return a broker's label. With a quorum, Apache Kafka's metadata names a random broker as the controller."""
+    if quorum is None:
+        return "controller" if node == controller else None
+    return "quorum leader" if node == quorum.get("leader") else None
+
+
 def quorum_state(cluster: Cluster) -> dict[str, Any] | None:
     """Return the leader and the voters, or why they are unknown. Return None if the cluster has no quorum."""
     try:
-        response = describe_quorum(cluster)
+        response = describe_quorum(cluster, DETAIL_TIMEOUT_S)
+    except BrokerUnavailable:  # The broker forwards the request, so it may not be the one that has failed.
+        return {"error": "the quorum's leader does not respond"}
     except CommandError as error:
         return {"error": str(error)}
     if response is None:
@@ -98,7 +127,9 @@ def show_settings(cluster: Cluster, params: Params) -> Any:
 def describe_disks(cluster: Cluster, node: int) -> list[Any]:
     """Return a broker's log directories with their total and free space, or nothing if it does not report them."""
     try:
-        results = [row for row in describe_log_dirs(cluster, node, []) if not row.error_code]
+        results = [
+            row for row in describe_log_dirs(cluster, node, [], DETAIL_TIMEOUT_S) if not row.error_code
+        ]
     except (
         CommandError
     ):  # The broker has just gone offline or lacks the API, or the user lacks the permission.

@@ -20,24 +20,24 @@ POLLING_APIS = frozenset({"Fetch", "Heartbeat", "ConsumerGroupHeartbeat"})
 
 
 def list_requests(requests: Requests, params: Params) -> Any:
-    """List requests, newest first. `search` matches the API, client ID, topics and groups; `polls=1` includes
-    POLLING_APIS.
-    """
+    """List the requests that match `search`, newest first, starting at index `from`. `polls=1` includes POLLING_APIS."""
     search = params.text("search", "").lower()
     omitted = frozenset() if search or params.number("polls", 0, 0, 1) else POLLING_APIS
-    rows = []
-    for number, request in reversed(requests.numbered()):
-        if request.api in omitted:
-            continue
-        row = request_row(number, request)
-        if any(
-            search in str(each).lower()
-            for each in (row["api"], row["client"], *row["topics"], *row["groups"])
-        ):
-            rows.append(row)
-            if len(rows) == MAX_REQUESTS:
-                break
-    return {"rows": rows, "all": len(requests)}
+    start = params.number("from", 0)
+    matching = [
+        (number, request)
+        for number, request in reversed(requests.numbered())
+        if request.api not in omitted and (not search or matches(request, search))
+    ]
+    rows = [request_row(number, request) for number, request in matching[start : start + MAX_REQUESTS]]
+    return {"all": len(requests), "fitting": len(matching), "from": start, "rows": rows}
+
+
+def matches(request: Request, search: str) -> bool:
+    """Return whether any text that the list shows of a request contains `search`, which is in lower case."""
+    client = request.client_id or request.peer
+    texts = [request.api, client, *request.topics, *request.groups, *request.faults, *request.errors]
+    return any(search in text.lower() for text in texts)
 
 
 def request_row(number: int, request: Request) -> dict[str, Any]:

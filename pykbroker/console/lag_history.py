@@ -35,11 +35,15 @@ class LagHistory:
             while len(self._points) > MAX_GROUPS:
                 self._points.popitem(last=False)
 
-    def record_gap(self, cluster: str) -> None:
-        """Mark the lag of all groups as unknown, because the cluster is unreachable."""
+    def record_all(self, cluster: str, lags: Mapping[str, int | None]) -> None:
+        """Add a sample for each of the named groups, and mark the lag of the cluster's other groups as unknown."""
         with self._lock:
-            names = [name for known, name in self._points if known == cluster]
-        self.record(cluster, dict.fromkeys(names))
+            sampled = [
+                name
+                for (known, name), points in self._points.items()
+                if known == cluster and points[-1][1] is not None
+            ]
+        self.record(cluster, {**dict.fromkeys(sampled), **lags})
 
     def points(self, cluster: str, name: str) -> list[Point]:
         with self._lock:

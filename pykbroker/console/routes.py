@@ -9,7 +9,7 @@ from pykbroker.client.cluster import Cluster
 from pykbroker.client.errors import AuthenticationFailed, BrokerUnavailable, NotFound
 from pykbroker.client.settings import ClientSettings
 from pykbroker.console import access, brokers, changes, download, groups, records, schemas, topics
-from pykbroker.console.client_pool import ClientPool
+from pykbroker.console.client_pool import BrokerUnresponsive, ClientPool
 from pykbroker.console.client_requests import list_requests, show_request
 from pykbroker.console.params import Params
 from pykbroker.errors import ExitCode, StartError
@@ -88,12 +88,13 @@ class ConsoleApi(NamedTuple):
         try:
             result = self.pool.read(lambda cluster: GET_ROUTES[name](cluster, params))
         except BrokerUnavailable:
-            lags.record_gap(address)
+            if name == "lags":
+                lags.record_all(address, {})
             raise
         if name == "cluster":
             return result | self._console_info()
         if name == "lags":
-            lags.record(address, result)
+            lags.record_all(address, result)
             return {}
         if name == "group":
             lags.record(address, {result["name"]: result["lag"]})
@@ -128,6 +129,10 @@ def status_of(error: StartError) -> tuple[int, str]:
         return 502, "login"
     if isinstance(error, NotFound):
         return 404, "missing"
+    if isinstance(error, schemas.RegistryError):
+        return 502, "registry"
+    if isinstance(error, BrokerUnresponsive):
+        return 503, "unresponsive"
     if error.exit_code == ExitCode.UNAVAILABLE:
         return 503, "unreachable"
     return (400, "wrong") if error.exit_code in (2, ExitCode.CONFIG) else (409, "refused")

@@ -18,15 +18,19 @@ MAX_DIFF_LINES = 2000  # per version, after their common start and end; a compar
 NOT_FOUND_CODES = (40401, 40402)  # for a subject and for a version
 
 
+class RegistryError(CommandError):
+    """The schema registry is unreachable, or has returned an error."""
+
+
 @contextmanager
 def registry_of(params: Params) -> Iterator[RegistryClient]:
     """Yield the console's registry client, and convert its errors."""
     if params.schemas is None:
-        raise CommandError("the console has no schema registry; start it with `--schema-registry URL`")
+        raise RegistryError("the console has no schema registry; start it with `--schema-registry URL`")
     try:
         yield params.schemas
     except SchemaUnavailable as error:
-        kind = NotFound if error.error_code in NOT_FOUND_CODES else CommandError
+        kind = NotFound if error.error_code in NOT_FOUND_CODES else RegistryError
         raise kind(str(error).partition(" Register a schema first")[0]) from None
 
 

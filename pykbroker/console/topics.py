@@ -18,12 +18,16 @@ from pykbroker.client.topic_lookup import (
     replica_summary,
     require_topics,
 )
+from pykbroker.console.access import has_authorizer
 from pykbroker.console.params import Params
 from wire.messages.metadata import MetadataResponsePartition, MetadataResponseTopic
 
 MARKUP = re.compile("<[^>]*>")  # Apache Kafka's descriptions of settings contain HTML.
 MAX_TOPICS = 100  # per response
 MAX_PARTITIONS = 200
+DETAIL_TIMEOUT_S = (
+    2.0  # A page is useful without sizes, disks or the quorum, which can hang on a responsive broker.
+)
 
 
 def list_topics(cluster: Cluster, params: Params) -> Any:
@@ -38,9 +42,11 @@ def list_topics(cluster: Cluster, params: Params) -> Any:
     start = params.number("from", 0)
     listed = matching[start : start + MAX_TOPICS]
     first, end = offset_bounds(cluster, listed)
-    size = partition_sizes(cluster, listed)
+    size = partition_sizes(cluster, listed, DETAIL_TIMEOUT_S)
+    total = sum(1 for topic in topics if with_internal or not topic.is_internal)
     return {
-        "all": sum(1 for topic in topics if with_internal or not topic.is_internal),
+        "all": total,
+        "may_be_hidden": not total and has_authorizer(cluster),
         "fitting": len(matching),
         "from": start,
         "rows": [
@@ -50,19 +56,23 @@ def list_topics(cluster: Cluster, params: Params) -> Any:
                 "partitions": len(topic.partitions),
                 "replicas": max((len(each.replica_nodes) for each in topic.partitions), default=0),
             }
-            | partition_health(topic.partitions)
+            | partition_health(cluster, topic.partitions)
             | topic_totals(topic, first, end, size)
             for topic in listed
         ],
     }
 
 
-def partition_health(partitions: Iterable[MetadataResponsePartition]) -> dict[str, int]:
-    """Count the offline ("leaderless") and the under-replicated ("behind") partitions."""
+def partition_health(cluster: Cluster, partitions: Iterable[MetadataResponsePartition]) -> dict[str, int]:
+    """Count the offline ("leaderless") and the under-replicated ("behind") partitions.
+
+    An "unconfirmed" partition has an unresponsive broker in its ISR, which the metadata does not show for some time.
+    """
     rows = list(partitions)
     return {
         "leaderless": sum(each.leader_id < 0 for each in rows),
         "behind": sum(each.leader_id >= 0 and len(each.isr_nodes) < len(each.replica_nodes) for each in rows),
+        "unconfirmed": sum(any(map(cluster.skips, each.isr_nodes)) for each in rows),
     }
 
 
@@ -72,7 +82,10 @@ def topic_totals(
     end: dict[TopicPartition, int],
     size: dict[TopicPartition, int],
 ) -> dict[str, int | None]:
-    """Sum the records and bytes of the known partitions. The record count includes offsets that compaction has removed."""
+    """Sum the records and bytes of the partitions. A sum is None if a part of it is unknown.
+
+    The record count includes offsets that compaction has removed.
+    """
     partitions = partitions_by_key([topic])
     counts = [
         end[partition] - first[partition]
@@ -80,7 +93,10 @@ def topic_totals(
         if partition in first and partition in end
     ]
     bytes_each = [size[partition] for partition in partitions if partition in size]
-    return {"records": sum(counts) if counts else None, "bytes": sum(bytes_each) if bytes_each else None}
+    return {
+        "records": sum(counts) if len(counts) == len(partitions) else None,
+        "bytes": sum(bytes_each) if len(bytes_each) == len(partitions) else None,
+    }
 
 
 def show_topic(cluster: Cluster, params: Params) -> Any:
@@ -88,7 +104,7 @@ def show_topic(cluster: Cluster, params: Params) -> Any:
     name = params.text("name")
     (topic,) = require_topics(cluster, [name])
     first, end = offset_bounds(cluster, [topic])
-    size = partition_sizes(cluster, [topic])
+    size = partition_sizes(cluster, [topic], DETAIL_TIMEOUT_S)
     partitions = [*partitions_by_key([topic]).items()]
     start = params.number("from", 0)
     return {
@@ -102,7 +118,7 @@ def show_topic(cluster: Cluster, params: Params) -> Any:
             | {"first": first.get(partition), "end": end.get(partition), "bytes": size.get(partition)}
             for partition, each in partitions[start : start + MAX_PARTITIONS]
         ],
-    } | (partition_health(topic.partitions) | topic_totals(topic, first, end, size))
+    } | (partition_health(cluster, topic.partitions) | topic_totals(topic, first, end, size))
 
 
 def show_settings(cluster: Cluster, params: Params) -> Any:

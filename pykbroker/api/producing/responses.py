@@ -16,6 +16,10 @@ def build_response(appender: Appender) -> ProduceResponse | None:
     """Return the response, or None for acks=0. Raises Disconnect if an append with acks=0 failed."""
     if appender.request.acks == 0:
         if appender.failures:
+            # A test broker takes a request's errors from its response, and this one has none.
+            if appender.ctx.recorded is not None:
+                names = [ErrorCode(row.error_code).name for _, row in appender.failures]
+                appender.ctx.recorded.errors = tuple(dict.fromkeys(names))
             name, row = appender.failures[0]
             raise Disconnect(
                 f"its Produce with acks=0 failed: {name or 'a topic ID'}-{row.index}:"

@@ -8,24 +8,29 @@ import { routeUrl } from "./router.js";
 
 const ROWS_PER_PAGE = 200;
 
-function head({ path: [, activeTab] }) {
+function head({ path: [, activeTab], values: { user } }) {
   const tab = (title, part) =>
     h("a", { href: routeUrl(["access", part].filter(Boolean)), "aria-current": activeTab === part && "page" }, title);
   return [
     h("div", { class: "bar" }, h("h1", null, "Access"), searchField(activeTab ? "Search users" : "Search ACLs")),
     h("nav", { class: "tabs", "aria-label": "Access" }, tab("ACLs"), tab("Users", "users")),
+    user && h("p", { class: "quiet" }, `The ACLs of User:${user}, and those of User:*, which apply to every user.`),
   ];
 }
 
-const listView = (name, title, columns, drawRow, ifNone) => ({
+const listView = (name, title, columns, drawRow, drawNone) => ({
   title: () => title,
   head,
   refreshMs: 5000,
   load: ({ values }, signal) => apiGet(name, values, signal),
-  draw: ({ all, fitting, from, rows }) => [
-    rows.length ? table(columns, rows.map(drawRow)) : all ? empty("Nothing matches the search.") : empty(...ifNone),
-    pagination(from, rows.length, fitting, ROWS_PER_PAGE),
-  ],
+  draw(data, { values }) {
+    const { all, fitting, from, rows } = data;
+    if (all === 0) return drawNone(data, values);
+    return [
+      rows.length ? table(columns, rows.map(drawRow)) : empty("Nothing matches the search."),
+      pagination(from, rows.length, fitting, ROWS_PER_PAGE),
+    ];
+  },
 });
 
 const aclRow = (row) =>
@@ -42,7 +47,7 @@ const userRow = ({ name, mechanisms }) =>
   h(
     "tr",
     { "data-key": name },
-    nameCell(name, routeUrl(["access"], { search: `User:${name}` })),
+    nameCell(name, routeUrl(["access"], { user: name })),
     cell(
       "fit",
       Object.entries(mechanisms).map(([mechanism, iterations]) =>
@@ -51,12 +56,25 @@ const userRow = ({ name, mechanisms }) =>
     ),
   );
 
-export const acls = listView("acls", "ACLs", [["Principal"], ["Permission"], ["Resource"], ["Host", "wide"]], aclRow, [
-  "There are no ACLs.",
-  "The broker’s settings decide who has access then.",
-]);
+function noAcls({ has_authorizer: hasAuthorizer }, { user }) {
+  if (!hasAuthorizer)
+    return empty(
+      "ACLs are not enabled.",
+      "Every client that can connect has all permissions. To enable ACLs, set ",
+      h("code", null, "authorizer.class.name"),
+      " on the brokers.",
+    );
+  return empty(
+    user ? "No ACL applies to this user." : "There are no ACLs.",
+    "The broker’s settings decide who has access then.",
+  );
+}
 
-export const users = listView("users", "Users", [["User"], ["Mechanisms"]], userRow, [
-  "There are no SCRAM users.",
-  "Users of PLAIN, OAUTHBEARER and client certificates are not stored in the cluster.",
-]);
+const noUsers = () =>
+  empty("There are no SCRAM users.", "Users of PLAIN, OAUTHBEARER and client certificates are not stored in the cluster.");
+
+const ACL_COLUMNS = [["Principal"], ["Permission"], ["Resource"], ["Host", "wide"]];
+
+export const acls = listView("acls", "ACLs", ACL_COLUMNS, aclRow, noAcls);
+
+export const users = listView("users", "Users", [["User"], ["Mechanisms"]], userRow, noUsers);

@@ -19,16 +19,13 @@ export const brokers = {
       { class: "bar" },
       h("h1", null, "Brokers ", h("small", null, count(data.brokers.filter((row) => row.address).length))),
     ),
-    table(
-      COLUMNS,
-      data.brokers.map((row) => brokerRow(row, data.controller)),
-    ),
+    table(COLUMNS, data.brokers.map(brokerRow)),
     data.quorum && [h("h2", null, "Metadata quorum"), quorumState(data.quorum)],
     h("h2", null, "Replication"),
     data.troubled_count === 0
-      ? allInSync(data.controller)
+      ? allInSync(data)
       : table(
-          [["Topic"], ["Offline", "number"], ["Under-replicated", "number"]],
+          [["Topic"], ["Offline", "number"], ["Under-replicated", "number"], ["Unconfirmed", "number"]],
           data.troubled.map(unhealthyRow),
         ),
     data.troubled_count > data.troubled.length &&
@@ -78,10 +75,14 @@ function followerState(silentMs) {
   return h("span", { class: "bad" }, text);
 }
 
-const allInSync = (controller) =>
-  controller < 0
-    ? h("p", { class: "bad" }, "Unknown: without a controller, the cluster does not update its ISRs.")
-    : h("p", { class: "good" }, "All replicas of all partitions are in sync.");
+function allInSync({ controller, has_authorizer: hasAuthorizer, topic_count: topicCount }) {
+  if (controller < 0)
+    return h("p", { class: "bad" }, "Unknown: without a controller, the cluster does not update its ISRs.");
+  if (!hasAuthorizer) return h("p", { class: "good" }, "All replicas of all partitions are in sync.");
+  if (topicCount === 0) return h("p", { class: "warn" }, "Unknown: no topic is visible to the console’s user.");
+  const topics = counted(topicCount, "topic");
+  return h("p", { class: "good" }, `All replicas are in sync in the ${topics} that the console’s user may describe.`);
+}
 
 const COLUMNS = [
   ["ID", "number"],
@@ -93,7 +94,7 @@ const COLUMNS = [
   ["Disk", "wide"],
 ];
 
-const brokerRow = (row, controller) =>
+const brokerRow = (row) =>
   h(
     "tr",
     null,
@@ -103,13 +104,14 @@ const brokerRow = (row, controller) =>
       row.address
         ? h("a", { href: routeUrl(["brokers", row.id]) }, row.address)
         : h("span", { class: "bad" }, "offline"),
-      row.id === controller && h("small", null, " controller"),
+      row.is_unresponsive && h("span", { class: "bad" }, " does not respond"),
+      row.role && h("small", null, ` ${row.role}`),
       h("div", { class: "narrow" }, disks(row)),
     ),
     cell("wide", row.rack ?? "–"),
     cell("number", count(row.leads)),
     cell("number wide", count(row.replicas)),
-    cell("number", highlighted(row.behind, "warn")),
+    cell("number", row.is_unresponsive && !row.behind ? "unknown" : highlighted(row.behind, "warn")),
     cell("wide", disks(row)),
   );
 
@@ -125,6 +127,7 @@ const unhealthyRow = (row) =>
     nameCell(row.topic, routeUrl(["topics", row.topic, "partitions"])),
     cell("number", highlighted(row.leaderless, "bad")),
     cell("number", highlighted(row.behind, "warn")),
+    cell("number", highlighted(row.unconfirmed, "warn")),
   );
 
 const highlighted = (number, kind) => (number ? h("span", { class: kind }, count(number)) : "0");

@@ -119,21 +119,33 @@ export const property = (name, ...value) => h("div", null, h("dt", null, name), 
 
 export const propertyList = (...rows) => h("dl", { class: "properties" }, ...rows);
 
-/** Summarize the counts of offline and under-replicated partitions. */
-export function healthBadge({ leaderless, behind }) {
+/** Summarize the counts of offline, under-replicated and unconfirmed partitions. */
+export function healthBadge({ leaderless, behind, unconfirmed }) {
   if (leaderless) return h("span", { class: "bad" }, `${count(leaderless)} offline`);
   if (behind) return h("span", { class: "warn" }, `${count(behind)} under-replicated`);
+  if (unconfirmed) return h("span", { class: "warn" }, `${count(unconfirmed)} unconfirmed`);
   return h("span", { class: "good" }, "in sync");
 }
 
-/** List a partition's replicas, and mark those outside the ISR. */
-export function replicas({ replicas: all, in_sync: inSync }) {
-  return all.map((id, index) => [
-    index > 0 && ", ",
-    inSync.includes(id)
-      ? String(id)
-      : h("span", { class: "warn", title: `Replica ${id} is not in the ISR` }, `${id} (out of sync)`),
-  ]);
+export const isUnhealthy = ({ leaderless, behind, unconfirmed }) => leaderless + behind + unconfirmed > 0;
+
+/** An empty list of a cluster with an authorizer, which silently omits what the user may not describe. */
+export const nothingVisible = (noun) =>
+  empty(
+    `No ${noun} is visible.`,
+    `This cluster has ACLs, and lists only the ${noun}s that the console’s user may describe.`,
+  );
+
+/** List a partition's replicas, and mark those outside the ISR or on an unresponsive broker. */
+export function replicas({ replicas: all, in_sync: inSync }, cluster) {
+  function replica(id) {
+    if (!inSync.includes(id))
+      return h("span", { class: "warn", title: `Replica ${id} is not in the ISR` }, `${id} (out of sync)`);
+    if (cluster.unresponsive.some((broker) => broker.id === id))
+      return h("span", { class: "warn" }, `${id} (no response)`);
+    return String(id);
+  }
+  return all.map((id, index) => [index > 0 && ", ", replica(id)]);
 }
 
 /** Format a message as a sentence, with text in backquotes as code. */

@@ -32,6 +32,18 @@ export function time(ms, withDay = false) {
   return !withDay && day(date) === day(new Date()) ? exact : `${day(date)} ${exact}`;
 }
 
+/** Format an age in its two largest units, rounded down: "42 s", "3 min 7 s", "5 h 0 min" or "2 d 3 h". */
+export function age(seconds) {
+  if (seconds === null || seconds === undefined) return "–";
+  const minutes = Math.floor(seconds / 60);
+  const hours = Math.floor(minutes / 60);
+  const days = Math.floor(hours / 24);
+  if (days) return `${count(days)} d ${hours % 24} h`;
+  if (hours) return `${hours} h ${minutes % 60} min`;
+  if (minutes) return `${minutes} min ${Math.floor(seconds % 60)} s`;
+  return `${Math.floor(seconds)} s`;
+}
+
 const DURATIONS = [
   [86400000, "day"],
   [3600000, "hour"],

@@ -7,6 +7,7 @@ import { setQuery } from "./router.js";
 
 const POLL_INTERVAL_MS = 10000;
 const IDLE_FACTOR = 10; // Polling takes at most a tenth of the time.
+const MAX_IDLE_MS = 60000;
 const WIDTH = 1000; // The size of the SVG view box, which is stretched to fit.
 const HEIGHT = 100;
 const TIME_RANGES = [
@@ -23,12 +24,13 @@ export async function pollLags() {
   } catch {
     // The server records the gap itself.
   }
-  setTimeout(pollLags, Math.max(POLL_INTERVAL_MS, (performance.now() - startMs) * IDLE_FACTOR));
+  const idleMs = Math.min((performance.now() - startMs) * IDLE_FACTOR, MAX_IDLE_MS);
+  setTimeout(pollLags, Math.max(POLL_INTERVAL_MS, idleMs));
 }
 
 /** Draw samples of [time, lag], where an unknown lag is null. `minutes` limits the range, unless it is "". */
 export function lagChart(samples, minutes = "") {
-  const end = samples.at(-1)[0];
+  const [end, latest] = samples.at(-1);
   const since = minutes ? end - Number(minutes) * 60000 : 0;
   const points = samples.filter(([ms]) => ms >= since);
   const known = points.filter(([, lag]) => lag !== null);
@@ -46,7 +48,7 @@ export function lagChart(samples, minutes = "") {
   const path = lines
     .filter((line) => line.length)
     .map((line) => `M${line.join("L")}${line.length > 1 ? "" : "h1"}`);
-  const text = `Lag from ${time(start)} to ${time(end)}: peak ${count(peak)} at ${time(peakMs)}, latest ${count(known.at(-1)[1])}`;
+  const text = `Lag from ${time(start)} to ${time(end)}: peak ${count(peak)} at ${time(peakMs)}, latest ${latest === null ? "unknown" : count(latest)}`;
   const caption = `peak ${count(peak)}`;
   const setCaption = (svg, value) => (svg.closest("figure").querySelector("span").textContent = value);
   const showNearest = ({ currentTarget: svg, clientX }) => {

@@ -1,27 +1,30 @@
 // The Requests view, which shows the request log of a `pykbroker dev` broker.
 
 import { apiGet } from "./api.js";
-import { cell, empty, searchField, table } from "./components.js";
+import { cell, empty, pagination, searchField, table } from "./components.js";
 import { h } from "./dom.js";
 import { count, time } from "./format.js";
 import { setQuery } from "./router.js";
 import { redraw } from "./shell.js";
 
+const REQUESTS_PER_PAGE = 200;
 const opened = new Map(); // The loaded request or the error, by request number.
 
 export const requests = {
   title: () => "Requests",
   refreshMs: 2000,
+  /** New requests would move the rows of the later pages. */
+  isPaused: ({ from }) => from > 0,
   load: ({ values }, signal) => apiGet("requests", values, signal),
-  draw({ all, rows }, { values }) {
-    const onchange = (event) => setQuery({ polls: event.target.checked ? "1" : "" });
+  draw({ all, fitting, from, rows }, { values }) {
+    const onchange = (event) => setQuery({ polls: event.target.checked ? "1" : "", from: "" });
     const polls = h("input", { type: "checkbox", checked: values.polls === "1", onchange });
     return [
       h(
         "div",
         { class: "bar" },
         h("h1", null, "Requests ", h("small", null, count(all))),
-        searchField("Search by API, client, topic or group"),
+        searchField("Search API, client, topic, group or error"),
         h("label", { class: "check" }, polls, "Show fetches and heartbeats"),
       ),
       rows.length
@@ -32,7 +35,8 @@ export const requests = {
               class: "requests",
             },
           )
-        : empty(values.search ? "No request matches the search." : "No client has sent a request yet."),
+        : empty(all ? "No request matches the filters." : "No client has sent a request yet."),
+      pagination(from, rows.length, fitting, REQUESTS_PER_PAGE),
     ];
   },
 };

@@ -10,24 +10,28 @@
 import { ApiError, apiGet, storeToken } from "./api.js";
 import { empty, formatMessage } from "./components.js";
 import { h, render } from "./dom.js";
-import { time } from "./format.js";
+import { age, time } from "./format.js";
 import { currentRoute, routeUrl } from "./router.js";
 
 const RETRY_MS = 3000;
 const IDLE_FACTOR = 10; // Loading takes at most a tenth of the time, so a large cluster is polled less.
+const MAX_IDLE_MS = 10000; // Loading is also slow during an outage, when current data matters most.
+const STALE_MS = 15000; // Older data is shown with its age.
 const PROGRESS_DELAY_MS = 300;
 
 const ERROR_TITLES = {
   unreachable: "No broker is reachable",
+  unresponsive: "A broker does not respond",
+  registry: "The schema registry is unavailable",
   login: "Authentication failed",
   missing: "Not found",
-  refused: "The broker rejected the request",
+  refused: "The request failed",
   wrong: "Invalid request",
   gone: "The console is unreachable",
   locked: "Access token required",
   bug: "Internal error in the console",
 };
-const TRANSIENT_ERRORS = ["unreachable", "login", "gone"];
+const TRANSIENT_ERRORS = ["unreachable", "unresponsive", "registry", "login", "gone"];
 
 const element = (id) => document.getElementById(id);
 let findView;
@@ -35,7 +39,7 @@ let route = { path: [], values: {} };
 let view;
 let cluster = null;
 let data = null;
-let loadedMs = 0;
+let loadedMs = 0; // When the loading of `data` began, because the data can be that old.
 let lastError = null;
 let notice = "";
 let loading = new AbortController();
@@ -46,6 +50,7 @@ export function start(find) {
   findView = find;
   addEventListener("hashchange", onNavigate);
   document.addEventListener("visibilitychange", () => document.hidden || isPaused() || refresh());
+  setInterval(drawAge, 1000);
   onNavigate();
 }
 
@@ -73,13 +78,13 @@ export async function refresh() {
   loading.abort();
   clearTimeout(timer);
   const controller = (loading = new AbortController());
-  const startMs = performance.now();
+  const startMs = Date.now();
   const progressTimer = setTimeout(() => (element("progress").hidden = false), PROGRESS_DELAY_MS);
   try {
     cluster = await apiGet("cluster", {}, controller.signal);
     const loaded = await view.load(route, controller.signal);
     if (controller !== loading) return;
-    [data, lastError, loadedMs] = [loaded, null, Date.now()];
+    [data, lastError, loadedMs] = [loaded, null, startMs];
   } catch (error) {
     if (controller !== loading) return;
     lastError = error instanceof ApiError ? error : new ApiError(String(error), "bug");
@@ -90,7 +95,8 @@ export async function refresh() {
   }
   redraw();
   const intervalMs = lastError ? RETRY_MS : view.refreshMs;
-  if (intervalMs) scheduleRefresh(Math.max(intervalMs, (performance.now() - startMs) * IDLE_FACTOR));
+  const idleMs = Math.min((Date.now() - startMs) * IDLE_FACTOR, MAX_IDLE_MS);
+  if (intervalMs) scheduleRefresh(Math.max(intervalMs, idleMs));
 }
 
 const isPaused = () => Boolean(data && !lastError && (!view.refreshMs || view.isPaused?.(data, route)));
@@ -107,6 +113,7 @@ function scheduleRefresh(delayMs) {
 export function redraw() {
   document.title = `${view.title(route)} · pykbroker`;
   drawNavigation();
+  drawAge();
   const isStale = lastError && data;
   render(
     element("banner"),
@@ -118,14 +125,7 @@ export function redraw() {
         `. Last updated at ${time(loadedMs).slice(0, -4)}. `,
         formatMessage(lastError.message),
       ),
-    !isStale &&
-      cluster?.controller < 0 &&
-      h(
-        "p",
-        { class: "error" },
-        h("strong", null, "No active controller"),
-        ". The broker has lost the controller or the metadata store. Leaders and replicas may be outdated.",
-      ),
+    !isStale && cluster && clusterWarnings(),
     notice && h("p", { class: "notice" }, notice),
   );
   const main = element("content");
@@ -134,6 +134,40 @@ export function redraw() {
   if (data) render(main, head, view.draw(data, route, cluster));
   else if (lastError) render(main, head, drawError());
   else render(main, head, h("p", { class: "waiting" }, "Loading…"));
+}
+
+function clusterWarnings() {
+  const warning = (title, text) => h("p", { class: "error" }, h("strong", null, title), `. ${text}`);
+  const { controller, unresponsive } = cluster;
+  const names = unresponsive.map(({ id, address }) => `${id} (${address})`).join(", ");
+  const isOne = unresponsive.length === 1;
+  return [
+    unresponsive.length > 0 &&
+      warning(
+        isOne ? `Broker ${names} does not respond` : `Brokers ${names} do not respond`,
+        `${isOne ? "Its" : "Their"} replicas are unconfirmed, and ${isOne ? "its" : "their"} offsets, records and groups are missing.` +
+          " If this lasts although the broker works, check its advertised.listeners.",
+      ),
+    controller < 0 &&
+      warning(
+        "No active controller",
+        "The broker has lost the controller or the metadata store. Leaders and replicas may be outdated.",
+      ),
+  ];
+}
+
+/** Show how old the data is, whatever has kept it from being refreshed. */
+function drawAge() {
+  const ageMs = Date.now() - loadedMs;
+  const isOld = data !== null && (lastError !== null || ageMs > STALE_MS);
+  element("age").hidden = !isOld;
+  render(
+    element("age"),
+    isOld && [
+      `${isPaused() ? "Refresh paused. " : ""}This page is ${age(ageMs / 1000)} old. `,
+      h("button", { class: "link", onclick: refresh }, "Refresh"),
+    ],
+  );
 }
 
 /** Show a notice until the user navigates elsewhere. */

@@ -6,8 +6,10 @@ import {
   cell,
   empty,
   healthBadge,
+  isUnhealthy,
   nameCell,
   nameHeading,
+  nothingVisible,
   pagination,
   property,
   propertyList,
@@ -26,7 +28,7 @@ export const topics = {
   title: () => "Topics",
   refreshMs: 5000,
   load: ({ values }, signal) => apiGet("topics", values, signal),
-  draw({ all, fitting, from, rows }, { values }, cluster) {
+  draw({ all, may_be_hidden: mayBeHidden, fitting, from, rows }, { values }, cluster) {
     const internal = h("input", {
       type: "checkbox",
       checked: values.internal === "1",
@@ -41,7 +43,7 @@ export const topics = {
         h("label", { class: "check" }, internal, "Show internal topics"),
         cluster.may_write && h("button", { class: "strong", onclick: createTopic }, "New topic"),
       ),
-      rows.length ? table(TOPIC_COLUMNS, rows.map(topicRow)) : noTopics(all, cluster),
+      rows.length ? table(TOPIC_COLUMNS, rows.map(topicRow)) : noTopics(all, mayBeHidden, cluster),
       pagination(from, rows.length, fitting, TOPICS_PER_PAGE),
     ];
   },
@@ -64,7 +66,7 @@ const topicRow = (row) =>
       row.name,
       routeUrl(["topics", row.name]),
       row.internal && h("small", null, "internal"),
-      (row.leaderless > 0 || row.behind > 0) && h("div", { class: "narrow" }, healthBadge(row)),
+      isUnhealthy(row) && h("div", { class: "narrow" }, healthBadge(row)),
     ),
     cell("number", count(row.partitions)),
     cell("number wide", count(row.replicas)),
@@ -83,7 +85,8 @@ const changeButton = (topic, row) =>
 /** Let a setting's name wrap after its dots. */
 const wrappable = (name) => name.split(/(?<=\.)/).map((part, index) => [index > 0 && h("wbr"), part]);
 
-function noTopics(all, cluster) {
+function noTopics(all, mayBeHidden, cluster) {
+  if (mayBeHidden) return nothingVisible("topic");
   if (all) return empty("No topic matches the search.");
   if (cluster.may_write) return empty("There are no topics yet.", "Create one with “New topic”.");
   return empty(
@@ -131,7 +134,7 @@ export const partitions = {
   head: topicHead,
   refreshMs: 5000,
   load: ({ path, values }, signal) => apiGet("topic", { ...values, name: path[1] }, signal),
-  draw: (topic, { path }) => [
+  draw: (topic, { path }, cluster) => [
     propertyList(
       property("Partitions", count(topic.partition_count)),
       property("Records", count(topic.records)),
@@ -141,7 +144,7 @@ export const partitions = {
     ),
     table(
       PARTITION_COLUMNS,
-      topic.partitions.map((row) => partitionRow(path[1], row)),
+      topic.partitions.map((row) => partitionRow(path[1], row, cluster)),
     ),
     pagination(topic.from, topic.partitions.length, topic.partition_count, PARTITIONS_PER_PAGE),
   ],
@@ -157,13 +160,13 @@ const PARTITION_COLUMNS = [
   ["Size", "number wide"],
 ];
 
-const partitionRow = (name, row) =>
+const partitionRow = (name, row, cluster) =>
   h(
     "tr",
     null,
     cell("number", h("a", { href: routeUrl(["topics", name], { partition: row.partition }) }, row.partition)),
     cell("number", row.leader ?? h("span", { class: "bad" }, "none")),
-    cell(null, replicas(row)),
+    cell(null, replicas(row, cluster)),
     cell("number wide", count(row.first)),
     cell("number", count(row.end)),
     cell("number wide", row.end === null || row.first === null ? "–" : count(row.end - row.first)),
