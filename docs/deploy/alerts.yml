@@ -42,6 +42,15 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations: {summary: "{{ $value }} partitions have a replica that is out of sync."}
+      - alert: ConsumerGroupStalled
+        # `max by` drops the instance, which changes when the group's coordinator moves.
+        expr: >-
+          max by (consumergroup, topic) (kafka_consumergroup_lag_sum) > 0
+          unless max by (consumergroup, topic) (kafka_consumergroup_current_offset_sum)
+          != max by (consumergroup, topic) (kafka_consumergroup_current_offset_sum offset 5m)
+        for: 10m
+        labels: {severity: warning}
+        annotations: {summary: "Group {{ $labels.consumergroup }} has a lag of {{ $value }} in {{ $labels.topic }}, and its offsets do not advance."}
       - alert: ReplicaDamaged
         expr: pykbroker_log_damaged > 0
         labels: {severity: warning}

@@ -17,6 +17,7 @@ from pykbroker.assembly.late_imports import import_remaining
 from pykbroker.assembly.saturation import warn_when_saturated
 from pykbroker.errors import StartError, StartInterrupted
 from pykbroker.installation.package_stamp import package_stamp
+from pykbroker.installation.version import installed_version
 from pykbroker.machine.world import real_world
 from pykbroker.processes.process_stats import IdleMeter
 from pykbroker.processes.ready_notification import (
@@ -131,6 +132,11 @@ def announce_ready(broker: Broker, paths: DataPaths, ready_fd: int | None) -> No
     addresses = [connect_address(address.host, sock.port) for address, sock in broker.ports.sockets]
     print_status(f"pykbroker is ready on {', '.join(addresses)}; data in {', '.join(paths.log_dirs)}")
     report_ready(ready_fd, addresses[0])
+    log_version()
+
+
+def log_version() -> None:
+    logger.info("Running pykbroker %s", installed_version())
 
 
 def first_error(group: BaseExceptionGroup[StartError]) -> StartError:

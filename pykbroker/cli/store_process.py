@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable
 
 import trio
 
-from pykbroker.assembly.process import configure_gc, stop_on_signals
+from pykbroker.assembly.process import configure_gc, log_version, stop_on_signals
 from pykbroker.errors import ExitCode
 from pykbroker.machine.network import ListeningSocket
 from pykbroker.processes.ready_notification import connect_address, print_status, report_ready
@@ -48,6 +48,7 @@ async def run_until_stopped(
         status, directory = ready_line
         print_status(f"pykbroker {status} {address}; data in {directory}")
         report_ready(ready_fd, address)
+        log_version()
         configure_gc()
         logger.error("Stopping the %s because the disk failed: %s", role, await maintain())
         stop(ExitCode.IOERR)

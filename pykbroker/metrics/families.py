@@ -9,8 +9,9 @@ import re
 from collections.abc import Callable, Iterable, Iterator
 from typing import TYPE_CHECKING, NamedTuple
 
+from pykbroker.installation.version import installed_version
 from pykbroker.metrics.exposition import Family, Sample, counter, gauge, labels
-from pykbroker.metrics.snapshot import HighWatermarks, MetricsSnapshot, OffsetsRow, PartitionRow
+from pykbroker.metrics.snapshot import LogBounds, MetricsSnapshot, OffsetsRow, PartitionRow
 from zk.data import KeeperState
 
 if TYPE_CHECKING:
@@ -113,8 +114,8 @@ def group_metrics(survey: MetricsSnapshot) -> Iterator[Family]:
     )
     yield gauge(
         "kafka_consumergroup_lag",
-        "The partition's high watermark minus the group's committed offset.",
-        by_partition((row, lags(row, survey.high_watermarks)) for row in survey.offsets),
+        "The partition's high watermark minus the group's committed offset, or minus the log start offset without one.",
+        by_partition((row, lags(row, survey.bounds).items()) for row in survey.offsets),
     )
     yield gauge(
         "kafka_consumergroup_current_offset_sum",
@@ -124,7 +125,7 @@ def group_metrics(survey: MetricsSnapshot) -> Iterator[Family]:
     yield gauge(
         "kafka_consumergroup_lag_sum",
         "Sum of the group's lag over the topic's partitions.",
-        ((row.labels, sum(lag for _, lag in lags(row, survey.high_watermarks))) for row in survey.offsets),
+        lag_sums(survey),
     )
 
 
@@ -135,13 +136,24 @@ def by_partition(rows: Iterable[tuple[OffsetsRow, Iterable[tuple[int, int]]]]) -
             yield f'{prefix},partition="{index}"}}', value
 
 
-def lags(row: OffsetsRow, ends: HighWatermarks) -> Iterator[tuple[int, int]]:
-    """Yield the lag of each partition with a known high watermark. A commit can be newer than that, so 0 is the minimum."""
-    known = ends[row.topic]
-    for index, committed in row.committed.items():
-        end = known.get(index)
-        if end is not None:
-            yield index, max(end - committed - row.done.get(index, 0), 0)
+def lags(row: OffsetsRow, bounds: LogBounds) -> dict[int, int]:
+    """Return the lag of each partition whose offsets are known. A commit can be newer than those, so 0 is the minimum."""
+    starts = bounds.starts[row.topic]
+    ends = bounds.high_watermarks[row.topic]
+    positions = row.committed | {index: starts[index] for index in row.uncommitted if index in starts}
+    return {
+        index: max(ends[index] - position - row.done.get(index, 0), 0)
+        for index, position in positions.items()
+        if index in ends
+    }
+
+
+def lag_sums(survey: MetricsSnapshot) -> Iterator[Sample]:
+    """Yield the sums whose parts are all known. Any other would fall although nothing was consumed."""
+    for row in survey.offsets:
+        known = lags(row, survey.bounds)
+        if len(known) == len(row.committed) + len(row.uncommitted):
+            yield row.labels, sum(known.values())
 
 
 # --- the JMX exporter's metrics
@@ -334,6 +346,8 @@ def process_metrics(process: ProcessSample) -> Iterator[Family]:
     used.
     """
     figures, collector, idle = process
+    version = labels(version=installed_version())
+    yield gauge("pykbroker_build_info", "Always 1, labelled with the node's version.", [(version, 1)])
     idle_help = "Fraction of time that the broker's event loop was idle, from 0 to 1."
     yield gauge("kafka_network_socketserver_networkprocessoravgidle_percent", idle_help, idle)
     yield gauge("kafka_server_kafkarequesthandlerpool_requesthandleravgidle_percent", idle_help, idle)

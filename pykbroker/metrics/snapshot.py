@@ -4,13 +4,16 @@ Each object is reported by one broker, so that sums over all brokers count nothi
 topic by the leader of its first partition, and a group by its coordinator. The controller reports partitions without a
 leader.
 
-A group can consume partitions that other brokers lead. The high watermark then comes from a local replica if there is
-one, and otherwise from the leader. If the leader does not respond in time, that partition's lag is omitted.
+A group can consume partitions that other brokers lead. Their offsets then come from a local replica if there is one,
+and otherwise from the leader. If the leader does not respond in time, that partition's lag is omitted.
+
+The lag is that of `pykbroker lag`: it covers all partitions of the topics that a group subscribes to or has committed
+offsets for, and counts from the log start offset where there is no commit.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 import trio
@@ -25,7 +28,7 @@ from pykbroker.machine.time_slice import TimeSlice
 from pykbroker.metrics.exposition import quote_label
 from pykbroker.program_log import get_logger
 from pykbroker.server.partitions.failed_log_dirs import directory_of
-from pykbroker.server.peers.log_requests import high_watermarks
+from pykbroker.server.peers.log_requests import earliest_offsets, high_watermarks
 
 if TYPE_CHECKING:
     from pykbroker.api.services import Services
@@ -38,8 +41,11 @@ REQUEST_TIMEOUT_S = 3.0  # For requests to partition leaders and share coordinat
 MAX_OFFSETS = 200_000  # The limit on committed offsets per scrape.
 
 
-HighWatermarks = dict[str, dict[int, int]]
-"""The known high watermarks, by topic and partition."""
+class LogBounds(NamedTuple):
+    """The known offsets of the partitions that groups consume, by topic and partition."""
+
+    starts: dict[str, dict[int, int]]
+    high_watermarks: dict[str, dict[int, int]]
 
 
 class TopicRow(NamedTuple):
@@ -100,12 +106,14 @@ class OffsetsRow(NamedTuple):
     Attributes:
         committed: The committed offset of each partition, or the start offset for a share group.
         done: For a share group, the number of completed records after the start offset.
+        uncommitted: The topic's other partitions, unless it is a share group.
     """
 
     labels: str
     topic: str
     committed: dict[int, int]
     done: Mapping[int, int] = {}
+    uncommitted: Sequence[int] = ()
 
 
 class MetricsSnapshot(NamedTuple):
@@ -125,7 +133,7 @@ class MetricsSnapshot(NamedTuple):
     groups: list[GroupRow]
     states: Mapping[str, int]
     offsets: list[OffsetsRow]
-    high_watermarks: HighWatermarks
+    bounds: LogBounds
     omitted: int
 
 
@@ -170,8 +178,8 @@ async def collect_snapshot(broker: Services) -> MetricsSnapshot:
     offsets, left_out = await collect_offsets(broker, turns)
     with trio.move_on_after(REQUEST_TIMEOUT_S):
         left_out += await collect_share_offsets(broker, offsets, turns)
-    ends = await collect_high_watermarks(broker, offsets, turns)
-    return MetricsSnapshot(topics, led, held, counts, groups, states, offsets, ends, left_out)
+    bounds = await collect_bounds(broker, offsets, turns)
+    return MetricsSnapshot(topics, led, held, counts, groups, states, offsets, bounds, left_out)
 
 
 def min_isr_margin(partition: Partition) -> int:
@@ -202,20 +210,32 @@ async def collect_groups(broker: Services, turns: TimeSlice) -> tuple[list[Group
 
 
 async def collect_offsets(broker: Services, turns: TimeSlice) -> tuple[list[OffsetsRow], int]:
-    """Return the committed offsets, and the number omitted."""
+    """Return a row for each topic that a group consumes, and the number of partitions omitted."""
     rows: list[OffsetsRow] = []
     count = left_out = 0
     for machine in broker.groups.machines():
-        for group_id, topics in list(machine.offsets.by_group.items()):
+        for group_id in list(dict.fromkeys([*machine.offsets.by_group, *machine.groups])):
+            await turns.yield_if_due()
+            stored = dict(machine.offsets.by_group.get(group_id, {}))
+            group = machine.groups.get(group_id)
+            subscribed = group.consumed_topics() if group is not None and group.keeps_offsets else ()
             text = f"{{consumergroup={quote_label(group_id)},topic="
-            for topic, partitions in list(topics.items()):
+            for name in sorted({*stored, *subscribed}):
                 await turns.yield_if_due()
-                if count + len(partitions) > MAX_OFFSETS:
-                    left_out += len(partitions)
+                topic = broker.metadata.image.topics.get(name)
+                if topic is None:
                     continue
-                count += len(partitions)
-                committed = current_offsets(partitions, broker.metadata.image.topics.get(topic))
-                rows.append(OffsetsRow(f"{text}{quote_label(topic)}}}", topic, committed))
+                committed = current_offsets(stored.get(name, {}), topic)
+                if not committed and name not in subscribed:
+                    continue
+                if count + len(topic.partitions) > MAX_OFFSETS:
+                    left_out += len(topic.partitions)
+                    continue
+                count += len(topic.partitions)
+                uncommitted = [each.index for each in topic.partitions if each.index not in committed]
+                rows.append(
+                    OffsetsRow(f"{text}{quote_label(name)}}}", name, committed, uncommitted=uncommitted)
+                )
     return rows, left_out
 
 
@@ -224,7 +244,7 @@ async def collect_share_offsets(broker: Services, rows: list[OffsetsRow], turns:
 
     The share coordinator can be another broker, so this may wait for the network.
     """
-    remaining = MAX_OFFSETS - sum(len(each.committed) for each in rows)
+    remaining = MAX_OFFSETS - sum(len(each.committed) + len(each.uncommitted) for each in rows)
     left_out = 0
     names = broker.metadata.image.topic_names
     for machine in broker.groups.machines():
@@ -260,42 +280,54 @@ async def read_share_offsets(
     }
 
 
-async def collect_high_watermarks(
-    broker: Services, offsets: Iterable[OffsetsRow], turns: TimeSlice
-) -> HighWatermarks:
-    """Return the high watermarks of the partitions that have a committed offset."""
-    watermarks: HighWatermarks = {}
+async def collect_bounds(broker: Services, offsets: Iterable[OffsetsRow], turns: TimeSlice) -> LogBounds:
+    """Return the offsets from which the lag of these rows is computed."""
     needed: dict[str, set[int]] = {}
+    uncommitted: set[TopicPartition] = set()
     for row in offsets:
         await turns.yield_if_due()
-        needed.setdefault(row.topic, set()).update(row.committed)
+        needed.setdefault(row.topic, set()).update(row.committed, row.uncommitted)
+        uncommitted.update((row.topic, index) for index in row.uncommitted)
+
+    bounds = LogBounds({topic: {} for topic in needed}, {topic: {} for topic in needed})
     by_leader: dict[int, list[TopicPartition]] = {}
     image = broker.metadata.image
     for topic, indexes in needed.items():
-        ends = watermarks[topic] = {}
         for index in indexes:
             await turns.yield_if_due()
             partition = image.partition(topic, index)
             if partition is None:
                 continue
             if broker.id in partition.replicas and (held := open_replica(broker, topic, index)) is not None:
-                ends[index] = held.high_watermark
+                bounds.starts[topic][index] = held.log_start_offset
+                bounds.high_watermarks[topic][index] = held.high_watermark
             elif partition.leader not in (broker.id, NO_LEADER):
                 by_leader.setdefault(partition.leader, []).append((topic, index))
+
     if by_leader:
         async with trio.open_nursery() as nursery:
             for leader, partitions in by_leader.items():
-                nursery.start_soon(fetch_high_watermarks, broker, leader, partitions, watermarks)
-    return watermarks
+                without_commit = [each for each in partitions if each in uncommitted]
+                nursery.start_soon(fetch_bounds, broker, leader, partitions, without_commit, bounds)
+    return bounds
 
 
-async def fetch_high_watermarks(
-    broker: Services, leader: int, partitions: list[TopicPartition], watermarks: HighWatermarks
+async def fetch_bounds(
+    broker: Services,
+    leader: int,
+    partitions: list[TopicPartition],
+    without_commit: list[TopicPartition],
+    bounds: LogBounds,
 ) -> None:
+    """Add the high watermarks of a leader's partitions, and the log start offsets of those `without_commit`."""
     try:
-        ends = await high_watermarks(broker.peers.shared(leader, "metrics"), partitions, REQUEST_TIMEOUT_S)
+        peer = broker.peers.shared(leader, "metrics")
+        for (topic, index), end in (await high_watermarks(peer, partitions, REQUEST_TIMEOUT_S)).items():
+            bounds.high_watermarks[topic][index] = end
+        if without_commit:
+            for (topic, index), start in (
+                await earliest_offsets(peer, without_commit, REQUEST_TIMEOUT_S)
+            ).items():
+                bounds.starts[topic][index] = start
     except OSError as error:
-        logger.debug("Cannot fetch high watermarks from broker %d: %s", leader, error)
-        return
-    for (topic, index), end in ends.items():
-        watermarks[topic][index] = end
+        logger.debug("Cannot fetch offsets from broker %d: %s", leader, error)

@@ -60,7 +60,7 @@ CASES = {
 
 WARNINGS = (
     "NodeDown VoterOutOfSync UnderReplicatedPartitions ReplicaDamaged DiskAlmostFull CertificateExpiresSoon"
-    " BrokerSaturated ReplicaRepaired"
+    " BrokerSaturated ReplicaRepaired ConsumerGroupStalled"
 )
 
 
@@ -102,7 +102,7 @@ def promtool(tmp_path):
 def test_every_rule_fires_in_a_case():
     (group,) = yaml.safe_load(RULES.read_text())["groups"]
     tested = {name for _, alerts in CASES.values() for name in alerts.split()}
-    assert {rule["alert"] for rule in group["rules"]} == tested | {"ReplicaRepaired"}
+    assert {rule["alert"] for rule in group["rules"]} == tested | {"ReplicaRepaired", "ConsumerGroupStalled"}
 
 
 def test_repair_alert_fires_for_a_day_even_after_a_restart(promtool):
@@ -112,6 +112,27 @@ def test_repair_alert_fires_for_a_day_even_after_a_restart(promtool):
     minutes = [nodes(0)] * 1500 + [nodes(1500 * 60)] * 5 + [nodes(0)] * 1440
     expected = {1499: "", 1501: "ReplicaRepaired", 2939: "ReplicaRepaired", 2941: ""}
     promtool(minutes, [firing(minute, alerts) for minute, alerts in expected.items()])
+
+
+def coordinator(lag, offset):
+    return {"kafka_consumergroup_lag_sum": lag, "kafka_consumergroup_current_offset_sum": offset}
+
+
+def test_stalled_group_fires_until_it_commits_even_if_its_coordinator_moves(promtool):
+    consuming = [(LEADER | coordinator(500, minute), FOLLOWER) for minute in range(20)]
+    stalled = [(LEADER | coordinator(500, 19), FOLLOWER)] * 10 + [
+        (LEADER, FOLLOWER | coordinator(500, 19))
+    ] * 10
+    minutes = [*consuming, *stalled, (LEADER, FOLLOWER | coordinator(499, 20))]
+    expected = {19: "", 33: "", 34: "ConsumerGroupStalled", 39: "ConsumerGroupStalled", 40: ""}
+    promtool(minutes, [firing(minute, alerts) for minute, alerts in expected.items()])
+
+
+def test_idle_group_fires_only_if_it_does_not_commit_new_records(promtool):
+    lags = [0] * 20 + [1] * 2 + [0] * 10 + [1] * 11
+    offsets = [7] * 22 + [8] * 21
+    minutes = [(LEADER | coordinator(*each),) for each in zip(lags, offsets, strict=True)]
+    promtool(minutes, [firing(19, ""), firing(21, ""), firing(41, ""), firing(42, "ConsumerGroupStalled")])
 
 
 @pytest.mark.parametrize(("nodes", "alerts"), CASES.values(), ids=CASES)

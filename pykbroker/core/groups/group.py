@@ -79,6 +79,10 @@ class Group(ABC):
     @abstractmethod
     def is_subscribed_to(self, topic: str) -> bool: ...
 
+    def consumed_topics(self) -> Collection[str]:
+        """Return the topics that the members are known to subscribe to."""
+        return ()
+
     def uses_offsets_of(self, topic: str) -> bool:
         """Return whether the topic's offsets are in use and must not expire."""
         return self.is_subscribed_to(topic)

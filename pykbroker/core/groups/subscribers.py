@@ -91,6 +91,9 @@ class SubscribedGroup(ModernGroup[Subscriber, Assignment, Current, VolatileT]):
         """Return a cheap value that changes whenever `subscribed_topics` may have changed."""
         return (self.subscriptions.keys(),)
 
+    def consumed_topics(self) -> set[str]:
+        return self.subscribed_topics()
+
     def is_subscribed_to(self, topic: str) -> bool:
         return any(topic in names for names in self.subscriptions)
 

@@ -81,6 +81,16 @@ async def high_watermarks(
     return {partition: row.offset for partition, row in rows.items()}
 
 
+async def earliest_offsets(
+    peer: Peer, partitions: Iterable[TopicPartition], timeout_s: float
+) -> Mapping[TopicPartition, int]:
+    """Return the log start offsets of those partitions that the peer leads, as a consumer gets them."""
+    rows = await list_offsets(
+        peer, CONSUMER_REPLICA_ID, dict.fromkeys(partitions, -1), EARLIEST_TIMESTAMP, timeout_s
+    )
+    return {partition: row.offset for partition, row in rows.items()}
+
+
 async def list_latest_offsets(
     peer: Peer, replica_id: int, partitions: Iterable[TopicPartition], timeout_s: float
 ) -> Mapping[TopicPartition, ListOffsetsPartitionResponse]:

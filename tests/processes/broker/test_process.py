@@ -6,6 +6,7 @@ import os
 import signal
 import subprocess
 import sys
+from importlib import metadata
 from pathlib import Path
 
 import pytest
@@ -33,6 +34,7 @@ def test_signal_right_after_readiness_shuts_down_cleanly(
         broker = ServerProcess(tmp_path / str(run)).start()
         assert (broker.signal(getattr(signal, name)) if name else broker.stop()) == exit_code
         assert (broker.data_dir / "log" / ".kafka_cleanshutdown").exists()
+        assert f"Running pykbroker {metadata.version('pykbroker')}" in broker.err
 
 
 INTERRUPTED_IMPORT = """

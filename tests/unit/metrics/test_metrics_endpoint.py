@@ -6,6 +6,7 @@ import gzip
 import ssl
 from contextlib import suppress
 from datetime import UTC, datetime
+from importlib import metadata
 from typing import Any
 
 import pytest
@@ -357,6 +358,33 @@ async def test_members_of_consumer_and_share_groups_are_counted(world: MemoryWor
     for group in ("consumers", "sharers"):
         assert metrics.value("kafka_consumergroup_members", consumergroup=group) == 1
     assert metrics.value("kafka_coordinator_group_groupmetadatamanager_numgroups") == 2
+
+
+@in_world()
+async def test_group_that_has_never_committed_lags_by_the_whole_log(world: MemoryWorld) -> None:
+    async with broker_client(world.host("b0"), METRICS_PORT) as client:
+        for topic in ("orders", "unread"):
+            await create_topic(client, topic)
+            await produce(client, topic, b"one", b"two")
+        await client.request("FindCoordinator", 3, key="any", key_type=0)
+        member = {"member_id": "A" * 22, "rebalance_timeout_ms": 60_000, "topic_partitions": []}
+        await client.request(
+            "ConsumerGroupHeartbeat",
+            1,
+            group_id="readers",
+            subscribed_topic_names=["orders", "missing"],
+            **member,
+        )
+        metrics = await scrape(world.host("client").world.network, "b0")
+    assert metrics.label_values("kafka_consumergroup_lag_sum", "topic") == {"orders"}
+    assert metrics.value("kafka_consumergroup_lag_sum", consumergroup="readers", topic="orders") == 2
+
+
+@in_world()
+async def test_version_is_reported(world: MemoryWorld) -> None:
+    async with broker_client(world.host("b0"), METRICS_PORT):
+        metrics = await scrape(world.host("client").world.network, "b0")
+    assert metrics.value("pykbroker_build_info", version=metadata.version("pykbroker")) == 1
 
 
 @in_world()

@@ -388,6 +388,9 @@ class ClassicGroup(Group):
             return None
         return subscribed_topics(member.metadata(self.protocol_name) for member in self.members.values())
 
+    def consumed_topics(self) -> frozenset[str]:
+        return self.subscribed_topics or frozenset()
+
     def is_subscribed_to(self, topic: str) -> bool:
         """Return whether the group subscribes to the topic. Consumers with unreadable metadata subscribe to all topics."""
         if self.subscribed_topics is None:

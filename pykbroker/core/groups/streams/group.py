@@ -118,6 +118,9 @@ class StreamsGroup(ModernGroup[StreamsMemberMetadata, Tasks, CurrentTasks, Volat
             and owned.warmup <= assigned.warmup
         )
 
+    def consumed_topics(self) -> list[str]:
+        return list(self.subtopology_by_topic) if self.members else []
+
     def is_subscribed_to(self, topic: str) -> bool:
         return bool(self.members) and topic in self.subtopology_by_topic
 
