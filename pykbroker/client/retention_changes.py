@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 
 from pykbroker.client import TopicPartition
 from pykbroker.client.cluster import Cluster
-from pykbroker.client.config_requests import BROKER, TOPIC, target_node
+from pykbroker.client.config_requests import BROKER, TOPIC, describe_configs, target_node
 from pykbroker.client.errors import CommandError, require_success
 from pykbroker.client.log_dir_requests import describe_log_dirs, replica_sizes
 from pykbroker.client.offset_target import Target, resolve_target
@@ -92,6 +92,8 @@ def stricter_limits(
     stricter: dict[Retention, set[TopicPartition]] = defaultdict(set)
     for node, partitions in hosted.items():
         definitions = describe_definitions(cluster, node, {topic for topic, _ in partitions})
+        if changed.get(("retention.ms", TOPIC_SOURCE), "") is None:
+            definitions = {topic: with_default_age(cluster, node, own) for topic, own in definitions.items()}
         for topic, number in partitions:
             before = effective_retention(definitions[topic])
             after = effective_retention({**definitions[topic], **changed})
@@ -109,6 +111,14 @@ def describe_definitions(cluster: Cluster, node: int, topics: Collection[str]) -
     ]
     response = cluster.send(DescribeConfigsRequest(resources=resources, include_synonyms=True), node)
     return {row.resource_name: definitions_of(row) for row in response.results}
+
+
+def with_default_age(cluster: Cluster, node: int, definitions: Definitions) -> Definitions:
+    """Add a broker's default for retention.ms. A topic's synonyms omit it if it is given in hours or minutes."""
+    if any(name == "log.retention.ms" for name, _ in definitions):
+        return definitions
+    rows = [row for row in describe_configs(cluster, BROKER, str(node)) if row.name in UNITS_MS]
+    return {(name, source): value for row in rows for name, value, source in row.synonyms} | dict(definitions)
 
 
 def definitions_of(row: DescribeConfigsResult) -> Definitions:

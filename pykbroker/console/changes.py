@@ -1,77 +1,122 @@
-"""API handlers that change the cluster and require `--write`. The page asks for confirmation before it calls them.
-
-Bytes arrive in the encoding of json_bytes.py. When the page resends a record, it omits the parts that the user has not
-edited, and the server copies them from the original. So they stay byte-identical, even if a browser cannot hold them.
-"""
+"""The changes of topics and groups that `--write` allows. Each function builds one, as pending_changes.py describes."""
 
 from __future__ import annotations
 
-from typing import Any
+from datetime import UTC, timezone
+from functools import partial
 
-from pykbroker.client.cluster import RETRY_TIMEOUT_MS, Cluster
-from pykbroker.client.config_requests import TOPIC, alter_configs
+from pykbroker.client.cluster import Cluster
+from pykbroker.client.config_requests import TOPIC, alter_configs, describe_configs
 from pykbroker.client.errors import broker_error, require_success
-from pykbroker.client.group_descriptions import delete_group
-from pykbroker.client.group_offsets import set_offsets
+from pykbroker.client.group_descriptions import delete_group, describe_group, require_inactive
+from pykbroker.client.group_offsets import current_offsets, set_offsets
 from pykbroker.client.offset_reset import plan_reset
-from pykbroker.client.offset_target import parse_target
-from pykbroker.client.partitioner import partition_for_key
-from pykbroker.client.record_writer import RecordWriter
+from pykbroker.client.offset_target import Target, parse_target
 from pykbroker.client.retention_changes import deletion_warning
+from pykbroker.client.topic_lookup import offset_bounds, require_topics
 from pykbroker.client.topic_requests import create_topic, delete_topics
 from pykbroker.console.params import Params
-from pykbroker.console.records import read_record
-from pykbroker.machine.clock import SystemClock
-from wire.records.record import Record
+from pykbroker.console.pending_changes import Change
+from pykbroker.console.topic_defaults import default_value
+from pykbroker.text.times import EXAMPLE, parse_time
+from pykbroker.web.web_server import HttpError
+
+MAX_INT16 = 2**15 - 1
+MAX_INT32 = 2**31 - 1
+
+DELETION_WARNINGS = {
+    "__consumer_offsets": "All consumer groups lose their committed offsets.",
+    "__transaction_state": "All transactional producers lose their state, and open transactions may never end.",
+    "__share_group_state": "All share groups lose their progress.",
+    "_schemas": "A schema registry that uses this topic loses all schemas, so their records become unreadable.",
+}
 
 
-def handle_create_topic(cluster: Cluster, params: Params) -> Any:
+def plan_topic_creation(cluster: Cluster, params: Params) -> Change:
     """Create topic `name` with `settings`. `partitions` and `replicas` default to the broker's settings."""
     name = params.text("name")
-    numbers = params.optional_number("partitions", 1), params.optional_number("replicas", 1)
-    row = create_topic(cluster, name, *numbers, params.pairs("settings"))
+    partitions = params.optional_number("partitions", 1, MAX_INT32)
+    replicas = params.optional_number("replicas", 1, MAX_INT16)
+    settings = params.pairs("settings")
+    row = create_topic(cluster, name, partitions, replicas, settings, dry_run=True)
     require_success(row, f"topic {name}", "CREATE")
-    return {"name": name}
+
+    # A broker reports its defaults only to a user who may describe the topic's settings.
+    if row.num_partitions > 0:
+        partitions = row.num_partitions
+        replicas = row.replication_factor
+
+    def apply(cluster: Cluster) -> None:
+        require_success(
+            create_topic(cluster, name, partitions, replicas, settings), f"topic {name}", "CREATE"
+        )
+
+    return Change({"name": name, "partitions": partitions, "replicas": replicas, "settings": settings}, apply)
 
 
-def delete_topic(cluster: Cluster, params: Params) -> Any:
+def plan_topic_deletion(cluster: Cluster, params: Params) -> Change:
+    """Delete topic `name`."""
     name = params.text("name")
-    for row in delete_topics(cluster, [name]):
-        require_success(row, f"topic {name}", "DELETE")
-    return {"name": name}
+    (topic,) = require_topics(cluster, [name])
+    first, end = offset_bounds(cluster, [topic])
+    counts = [end[partition] - first[partition] for partition in first.keys() & end.keys()]
+    preview = {
+        "records": sum(counts),
+        "uncounted_partitions": len(topic.partitions) - len(counts),
+        "warning": DELETION_WARNINGS.get(name),
+    }
+
+    def apply(cluster: Cluster) -> None:
+        for row in delete_topics(cluster, [name]):
+            require_success(row, f"topic {name}", "DELETE")
+
+    return Change(preview, apply, [topic])
 
 
-def change_setting(cluster: Cluster, params: Params) -> Any:
-    """Set `setting` of `topic` to `value`, or delete it if `value` is absent.
-
-    Without `execute=1`, only validate, and return a `warning` if the change would delete records.
-    """
-    topic, setting = params.text("topic"), params.text("setting")
+def plan_setting_change(cluster: Cluster, params: Params) -> Change:
+    """Set `setting` of `topic` to `value`, or restore its default if `value` is absent."""
+    name = params.text("topic")
+    setting = params.text("setting")
     value = params.text("value") if params.has("value") else None
-    dry_run = not params.number("execute", 0, 0, 1)
-    alter_configs(cluster, TOPIC, topic, {setting: value}, dry_run)
-    warning = deletion_warning(cluster, TOPIC, topic, {setting: value}) if dry_run else None
-    return {"topic": topic, "warning": warning}
+    topics = require_topics(cluster, [name])
+    alter_configs(cluster, TOPIC, name, {setting: value}, dry_run=True)
+
+    current = next((row for row in describe_configs(cluster, TOPIC, name) if row.name == setting), None)
+    new_value = value
+    if value is None and current is not None:
+        new_value = default_value(cluster, current)
+    preview = {
+        "current": current and current.value,
+        "new": new_value,
+        "is_default": value is None,
+        "warning": deletion_warning(cluster, TOPIC, name, {setting: value}),
+    }
+    return Change(preview, partial(alter_configs, kind=TOPIC, name=name, changes={setting: value}), topics)
 
 
-def handle_delete_group(cluster: Cluster, params: Params) -> Any:
-    """Delete group `name` with its committed offsets. The broker rejects this while the group has members."""
+def plan_group_deletion(cluster: Cluster, params: Params) -> Change:
+    """Delete group `name` with its committed offsets."""
     name = params.text("name")
-    if error := delete_group(cluster, name):
-        raise broker_error(error.code, error.message, f"group {name}", "DELETE")
-    return {"name": name}
+    group = describe_group(cluster, name)
+    require_inactive(group, "only an empty group can be deleted")
+
+    def apply(cluster: Cluster) -> None:
+        if error := delete_group(cluster, name):
+            raise broker_error(error.code, error.message, f"group {name}", "DELETE")
+
+    return Change({"partitions": len(current_offsets(cluster, group))}, apply)
 
 
-def reset_group(cluster: Cluster, params: Params) -> Any:
-    """Plan a reset of group `name` for `topic` (default: all), and apply it if `execute=1`.
+def plan_group_reset(cluster: Cluster, params: Params) -> Change:
+    """Reset group `name` for `topic` (default: all). `to` has the syntax of `pykbroker group reset --to`."""
+    name = params.text("name")
+    topic = params.text("topic", "")
+    target = parse_reset_target(params.text("to"))
+    steps = plan_reset(cluster, name, target, [topic] if topic else [])
+    offsets = {step.topic_partition: step.new for step in steps}
 
-    `to` has the syntax of `pykbroker group reset --to`.
-    """
-    name, topic = params.text("name"), params.text("topic", "")
-    steps = plan_reset(cluster, name, parse_target(params.text("to"), "to"), [topic] if topic else [])
-    if params.number("execute", 0, 0, 1):
-        set_offsets(cluster, name, {step.topic_partition: step.new for step in steps})
-    return [
+    is_time = target.offset is None and target.time is not None and target.time >= 0
+    rows = [
         {
             "topic": step.topic_partition[0],
             "partition": step.topic_partition[1],
@@ -80,33 +125,25 @@ def reset_group(cluster: Cluster, params: Params) -> Any:
         }
         for step in steps
     ]
-
-
-EMPTY_RECORD = Record(0, 0, None, None, [])
-
-
-def write_record(cluster: Cluster, params: Params) -> Any:
-    """Produce a record with `key`, `value`, `headers` and the current time to `topic`.
-
-    The key selects the partition unless `partition` is given. `like` has the topic, partition and offset of an existing
-    record, which supplies the absent parts. The key and the value can be JSON to serialize with a schema.
-    """
-    topic, like = params.text("topic"), params.optional_object("like")
-    if like is None:
-        original = EMPTY_RECORD
-        params.require("value")
-    else:
-        original = read_record(cluster, like.text("topic"), like.number("partition"), like.number("offset"))
-    record = Record(
-        0,
-        SystemClock().now_ms(),
-        params.octets_or_json("key", f"{topic}-key", original.key),
-        params.octets_or_json("value", f"{topic}-value", original.value),
-        params.headers("headers", original.headers),
+    return Change(
+        {"time_ms": target.time if is_time else None, "rows": rows},
+        partial(set_offsets, name=name, offsets=offsets),
+        require_topics(cluster, {topic for topic, _ in offsets}),
     )
-    writer = RecordWriter(cluster, topic, delivery_timeout_ms=RETRY_TIMEOUT_MS)
-    partition = params.optional_number("partition")
-    writer.write_records(
-        partition_for_key(record.key, writer.partitions) if partition is None else partition, [record]
-    )
-    return {"written": 1}
+
+
+def parse_reset_target(text: str) -> Target:
+    """Parse a target without using this machine's time zone, which may not be the user's."""
+    target = parse_target(text, "reset to")
+    if target.time is None or not depends_on_zone(text):
+        return target
+    if target.offset is not None:  # A number such as 20261220 is also a date.
+        return Target(offset=target.offset)
+    raise HttpError(400, f"the time zone of {text} is unknown; write the time like {EXAMPLE}")
+
+
+def depends_on_zone(text: str) -> bool:
+    try:
+        return parse_time(text, 0, UTC) != parse_time(text, 0, timezone.max)
+    except ValueError:  # This is a keyword.
+        return False

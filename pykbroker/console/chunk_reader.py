@@ -57,12 +57,16 @@ class RecordChunk:
 
 @dataclass
 class ChunkReader:
-    """Reads chunks of one topic from its partition leaders. A chunk keeps `max_kept_bytes`, or at least one record."""
+    """Reads chunks of one topic from its partition leaders. A chunk keeps `max_kept_bytes`, or at least one record.
+
+    With `committed_only`, it skips aborted transactions, and its ranges must end at or before the last stable offset.
+    """
 
     cluster: Cluster
     topic: str
     leaders: Mapping[int, int]
     max_kept_bytes: int = MAX_CHUNK_BYTES
+    committed_only: bool = False
     bytes_read: int = 0
 
     def read(self, ranges: Mapping[int, tuple[int, int]], is_forward: bool) -> dict[int, RecordChunk]:
@@ -105,7 +109,7 @@ class ChunkReader:
     ) -> Sequence[PartitionData]:
         """Fetch from one leader. If the response exceeds the size limit, fetch each partition separately."""
         try:
-            return fetch(self.cluster, self.topic, leader, positions, FETCH_WAIT_MS)
+            return fetch(self.cluster, self.topic, leader, positions, FETCH_WAIT_MS, self.committed_only)
         except CommandError as error:
             if not isinstance(error.__cause__, FrameError):
                 raise
@@ -124,8 +128,9 @@ def add_response(chunk: RecordChunk, row: PartitionData, is_forward: bool, max_k
         return
     data = bytes(row.records or b"")
     chunk.size += len(data)
+    aborted = [(each.producer_id, each.first_offset) for each in row.aborted_transactions or ()]
     try:
-        add_records(chunk, data, is_forward, max_kept_bytes)
+        add_records(chunk, data, is_forward, max_kept_bytes, aborted)
     except TooLarge as error:
         chunk.error = f"too large to show: {error}"
     except WireError as error:
@@ -134,13 +139,19 @@ def add_response(chunk: RecordChunk, row: PartitionData, is_forward: bool, max_k
         chunk.error = f"the range exceeds {MAX_CHUNK_BYTES} bytes"
 
 
-def add_records(chunk: RecordChunk, data: bytes, is_forward: bool, max_kept_bytes: int) -> None:
-    """Add the records of fetched batches, and decompress no more of them than needed.
+def add_records(
+    chunk: RecordChunk,
+    data: bytes,
+    is_forward: bool,
+    max_kept_bytes: int,
+    aborted: Sequence[tuple[int, int]] = (),
+) -> None:
+    """Add the records of fetched batches, and decompress no more of them than needed. `aborted` is as for `visible_batches`.
 
     Raises:
         WireError: A batch is malformed.
     """
-    for batch in visible_batches(data):
+    for batch in visible_batches(data, aborted):
         for record in batch.records:
             if record.offset >= chunk.end:
                 chunk.position = chunk.end

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 from functools import cached_property
+from hashlib import sha256
 from typing import TYPE_CHECKING, Any, NamedTuple
 from uuid import UUID
 
@@ -17,6 +18,7 @@ if TYPE_CHECKING:
     from pykbroker.registry.values.client import RegistryClient
 
 KEY_VIEWS = "auto", "integer", "uuid"
+DIGEST_DIGITS = 16
 
 
 class Decoded(NamedTuple):
@@ -51,11 +53,29 @@ class DecodedRecord:
 
     def __post_init__(self) -> None:
         self._decoded: dict[str, Decoded | None] = {}
+        self._schema_ids: dict[str, int | str | None] = {}
         self.errors: dict[str, str] = {}
         """Why a part that was needed could not be decoded."""
 
     def data(self, part: str) -> bytes | None:
         return self.record.key if part == "key" else self.record.value
+
+    def digest(self) -> str:
+        """Return a hash of the content. An offset gets another record if its topic is recreated or its log truncated."""
+        record = self.record
+        parts = [record.key, record.value]
+        for name, value in record.headers:
+            parts += [name.encode(errors="surrogateescape"), value]
+        sizes = [None if part is None else len(part) for part in parts]
+        hashed = sha256(repr((record.timestamp, sizes)).encode())
+        for part in parts:
+            hashed.update(part or b"")
+        return hashed.hexdigest()[:DIGEST_DIGITS]
+
+    def schema_id(self, part: str) -> int | str | None:
+        """Return the ID or the GUID of the schema that a part names, even if the part does not match it."""
+        self.decoded(part)
+        return self._schema_ids.get(part)
 
     def text(self, part: str) -> str | None:
         """Return the stored bytes as text, or None if they are null or binary."""
@@ -92,9 +112,14 @@ class DecodedRecord:
         if self.schemas is None:
             return None
         result = deserialize(self.schemas, part, data, self.record.headers)
+        if (
+            result.error
+            and len(data) in (8, 16)
+            and not may_have_subject(self.schemas, f"{self.topic}-{part}")
+        ):
+            return None  # A Long or a UUID can begin like a schema ID.
+        self._schema_ids[part] = result.schema_id
         if result.error:
-            if len(data) in (8, 16) and not may_have_subject(self.schemas, f"{self.topic}-{part}"):
-                return None  # A Long or a UUID can begin like a schema ID.
             raise ValueError(f"schema {result.schema_id}: {result.error}")
         return None if result.schema_id is None else Decoded(result.value)
 

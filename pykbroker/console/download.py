@@ -1,6 +1,7 @@
 """The API handler for a download of records as JSON Lines, in the format of `pykbroker export`.
 
 The page requests one piece after another and joins them, so a request has the limits of a search, whatever the file's size.
+Like an export, a download has only committed records, because an import would commit the others.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ MAX_UNREADABLE = 100  # per piece
 
 def list_lines(cluster: Cluster, params: Params) -> Any:
     """Return the lines for one page of a `RecordQuery`. They are strings, because JavaScript would round large integers."""
-    query = RecordQuery(cluster, params)
+    query = RecordQuery(cluster, params, committed_only=True)
     lines: list[str] = []
     unreadable: list[Any] = []
     size = 0

@@ -14,6 +14,7 @@ from decimal import Decimal
 from typing import Any
 
 from pykbroker.console.decoded_record import DecodedRecord
+from pykbroker.registry.values.avro_shapes import DecimalText
 from pykbroker.registry.values.exact_json import decimal_of, parse_stored
 
 MAX_JSON_BYTES = 4 * 1024 * 1024  # Parsed JSON takes many times the memory of its text.
@@ -23,8 +24,8 @@ LITERALS = {None: "null", True: "true", False: "false"}
 class FieldFilter:
     """Accepts the records in which the field at `path` equals `expected`, or exists if `expected` is empty.
 
-    `expected` matches a string with the same text, a number with the same exact value, true, false or null. In double
-    quotes, it is a JSON string and matches only strings.
+    `expected` matches a string with the same text, a number or a decimal with the same exact value, true, false or null.
+    In double quotes, it is a JSON string and matches only strings.
     """
 
     def __init__(self, path: str, expected: str) -> None:
@@ -61,6 +62,8 @@ class FieldFilter:
             return any(map(self._equals, value))
         if isinstance(value, bytes):
             value = value.decode(errors="surrogateescape")
+        if isinstance(value, DecimalText) and self._number is not None:
+            return Decimal(value) == self._number
         if isinstance(value, str):
             return value == self._string
         if value is None or isinstance(value, bool):

@@ -3,11 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from pykbroker.console.json_bytes import bytes_from_json, encode_utf8
-from pykbroker.registry.values.serde import Serializer
 from pykbroker.web.web_server import HttpError
 from wire.records.record import Header
 
@@ -47,8 +45,10 @@ class Params:
             raise HttpError(400, f"{name} must be an integer from {minimum} to {maximum}")
         return value
 
-    def optional_number(self, name: str, minimum: int = 0) -> int | None:
-        return None if self._values.get(name) in (None, "") else self.number(name, minimum=minimum)
+    def optional_number(self, name: str, minimum: int = 0, maximum: int = MAX_INT64) -> int | None:
+        if self._values.get(name) in (None, ""):
+            return None
+        return self.number(name, minimum=minimum, maximum=maximum)
 
     def one_of(self, name: str, *allowed: str) -> str:
         """Return one of the allowed values. The first is the default."""
@@ -72,24 +72,17 @@ class Params:
             return None
         if not isinstance(part, dict):
             raise HttpError(400, f"{name} must be an object")
-        return Params(part)
+        return Params(part, self.schemas)
 
     def octets(self, name: str, default: bytes | None) -> bytes | None:
         """Return a parameter as bytes, None if it is null, or `default` if it is absent."""
         return bytes_from_json(self._values[name], name) if name in self._values else default
 
-    def octets_or_json(self, name: str, subject: str, default: bytes | None) -> bytes | None:
-        """Like `octets`, but also accept {"schema": JSON}, which is serialized with the subject's latest schema."""
-        value_object = self._values.get(name)
-        text = value_object.get("schema") if isinstance(value_object, dict) else None
-        if not isinstance(text, str):
-            return self.octets(name, default)
-        if self.schemas is None:
-            raise HttpError(400, "the console has no schema registry; start it with --schema-registry URL")
-        try:
-            return Serializer(partial(self.schemas.latest, subject), name).serialize(text)
-        except ValueError as error:
-            raise HttpError(400, str(error)) from None
+    def schema_json(self, name: str) -> str | None:
+        """Return the JSON text of a parameter {"schema": JSON}, or None if it has another form."""
+        value = self._values.get(name)
+        text = value.get("schema") if isinstance(value, dict) else None
+        return text if isinstance(text, str) else None
 
     def _rows(self, name: str) -> list[tuple[str, Any]]:
         """Parse a list of [name, value] pairs."""

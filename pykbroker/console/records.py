@@ -1,16 +1,17 @@
-"""API handlers that list, search and show records."""
+"""API handlers that list and search records."""
 
 from __future__ import annotations
 
 import threading
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from itertools import islice
 from typing import TYPE_CHECKING, Any
 
 from pykbroker.client.cluster import Cluster
 from pykbroker.client.errors import NotFound
-from pykbroker.client.offset_target import Target, resolve_target
+from pykbroker.client.offset_target import OffsetRange, Target, resolve_target
+from pykbroker.client.read_ends import stable_ends
 from pykbroker.client.topic_lookup import (
     EARLIEST,
     LATEST,
@@ -18,11 +19,13 @@ from pykbroker.client.topic_lookup import (
     list_offsets_entries,
     require_topics,
 )
+from pykbroker.console import topic_scan
 from pykbroker.console.chunk_reader import ChunkReader
 from pykbroker.console.decoded_record import KEY_VIEWS, DecodedRecord, key_views
 from pykbroker.console.field_filter import FieldFilter
 from pykbroker.console.json_bytes import bytes_to_json
 from pykbroker.console.params import Params
+from pykbroker.console.scan_cursor import Cursor
 from pykbroker.console.text_search import Match, TextSearch
 from pykbroker.console.topic_scan import PartitionScan, Row, TopicScan
 from pykbroker.machine.clock import SystemClock
@@ -34,13 +37,12 @@ if TYPE_CHECKING:
 
 MAX_ROWS = 200
 DEFAULT_ROWS = 50
-MAX_PARTITIONS = 100  # per scan
+MAX_TIME_MS = 2**62
+TRANSACTION_WAIT_MS = 800  # A stream processor always has a transaction open, but ends each one soon.
 MAX_BUFFERED_BYTES = 64 * 1024 * 1024  # per scan, after decompression
 PREVIEW_KEY_BYTES, PREVIEW_VALUE_BYTES, PREVIEW_HEADERS = 100, 300, 5  # Limits of a row in the list.
 VISIBLE_BYTES = 60  # A narrow screen shows about this much of a value.
 CONTEXT_BYTES = 20  # The context that is shown before a search match.
-MAX_VALUE_BYTES = 256 * 1024  # The limit for the key or the value of an opened record.
-MAX_HEADERS, MAX_HEADER_BYTES = 100, 2000
 
 MAX_CONCURRENT_READS = 4
 READ_SLOT_TIMEOUT_S = 10.0
@@ -65,7 +67,8 @@ class RecordQuery:
     selects one partition. The page starts at `offset`, at `time_ms`, or at the `cursor` of the previous response.
     """
 
-    def __init__(self, cluster: Cluster, params: Params) -> None:
+    def __init__(self, cluster: Cluster, params: Params, committed_only: bool = False) -> None:
+        """With `committed_only`, read as a `read_committed` consumer does."""
         (topic,) = require_topics(cluster, [params.text("topic")])
         self._topic, self._schemas = topic.name or "", params.schemas
         self._key_view = params.one_of("keys", *KEY_VIEWS)
@@ -73,12 +76,35 @@ class RecordQuery:
         self._search = TextSearch(search) if search else None
         self._filter = FieldFilter(field, params.text("equals", "").strip()) if field else None
         newest_first = params.one_of("order", "newest", "oldest") == "newest"
-        scans, self._omitted = select_partitions(cluster, topic, params, newest_first)
+
         leaders = {each.partition_index: each.leader_id for each in topic.partitions}
+        ranges = read_ranges(cluster, topic, params, newest_first)
         is_one_partition = params.optional_number("partition") is not None
-        self._offline = 0 if is_one_partition else sum(leader < 0 for leader in leaders.values())
-        reader = ChunkReader(cluster, self._topic, leaders, MAX_BUFFERED_BYTES // max(len(scans), 1))
-        self._scan = TopicScan(scans, reader, newest_first, SystemClock())
+        self._offline = 0 if is_one_partition else len(leaders) - len(ranges)
+
+        cursor = Cursor.parse(params.text("cursor", ""), ranges)
+        started = [
+            partition_scan(number, ranges[number], offset, newest_first)
+            for number, offset in cursor.offsets.items()
+        ]
+        waiting = [
+            partition_scan(number, ranges[number], ranges[number].target, newest_first)
+            for number in cursor.waiting
+        ]
+
+        self._unstable = (
+            end_at_stable_offsets(cluster, self._topic, started + waiting) if committed_only else 0
+        )
+        waiting = [scan for scan in waiting if scan.needs_read]
+        if newest_first and not started and len(waiting) > topic_scan.MAX_PARTITIONS:
+            # The first round has the partitions that were written most recently.
+            newest = list_offsets_entries(cluster, [topic], MAX_TIMESTAMP)
+            waiting.sort(key=lambda scan: -newest[self._topic, scan.number].timestamp)
+
+        round_size = min(len(started) + len(waiting), topic_scan.MAX_PARTITIONS)
+        max_kept_bytes = MAX_BUFFERED_BYTES // max(round_size, 1)
+        reader = ChunkReader(cluster, self._topic, leaders, max_kept_bytes, committed_only)
+        self._scan = TopicScan(started, reader, newest_first, SystemClock(), waiting)
         self._undecoded = 0
         self._undecoded_example: str | None = None
 
@@ -103,14 +129,18 @@ class RecordQuery:
     def progress(self) -> dict[str, Any]:
         """Return where the next page starts, and what this one has covered and left out."""
         scan = self._scan
-        cursor = ",".join(f"{part.number}:{part.cursor()}" for part in scan.partitions)
+        cursor = Cursor(
+            offsets={part.number: part.cursor() for part in scan.partitions},
+            waiting=[part.number for part in scan.waiting],
+        )
         return {
-            "cursor": cursor if scan.has_more else None,
+            "cursor": cursor.format() if scan.has_more else None,
             "searched": scan.searched,
             "searched_to_ms": scan.searched_to_ms if scan.has_more else None,
             "undecoded": self._undecoded,
             "undecoded_example": self._undecoded_example,
-            "omitted_partitions": self._omitted,
+            "waiting_partitions": len(scan.waiting),
+            "unstable_partitions": self._unstable,
             "offline_partitions": self._offline,
         }
 
@@ -124,55 +154,46 @@ def list_records(cluster: Cluster, params: Params) -> Any:
     return {"rows": rows} | query.progress()
 
 
-def select_partitions(
+def read_ranges(
     cluster: Cluster, topic: MetadataResponseTopic, params: Params, newest_first: bool
-) -> tuple[list[PartitionScan], int]:
-    """Return the partitions to scan, and the number of non-empty ones beyond MAX_PARTITIONS.
-
-    A scan for the newest records prefers the partitions that were written most recently.
-    """
+) -> dict[int, OffsetRange]:
+    """Return the offsets of the selected partitions whose leader responds, and where the query starts in each."""
     target = start_target(params, newest_first)
-    only = params.optional_number("partition")
     ranges = {number: span for (_, number), span in resolve_target(cluster, [topic], target, None).items()}
-    if only is not None:
-        if only not in ranges:
-            raise NotFound(f"partition {only} of {topic.name} does not exist or has no leader")
-        ranges = {only: ranges[only]}
-    cursor = parse_cursor(params.text("cursor", ""))
-    scans = []
-    for number, span in sorted(ranges.items()):
-        at = span.target
-        if cursor:
-            at = min(max(cursor.get(number, span.first if newest_first else span.end), span.first), span.end)
-        first, end = (span.first, at) if newest_first else (at, span.end)
-        if first < end or number in cursor:
-            scans.append(PartitionScan(number, first, end, newest_first))
-    omitted = len(scans[MAX_PARTITIONS:])
-    if omitted and newest_first and not cursor:
-        newest = list_offsets_entries(cluster, [topic], MAX_TIMESTAMP)
-        scans.sort(key=lambda part: -newest[topic.name or "", part.number].timestamp)
-    return scans[:MAX_PARTITIONS], omitted
+    only = params.optional_number("partition")
+    if only is None:
+        return ranges
+    if only not in ranges:
+        raise NotFound(f"partition {only} of {topic.name} does not exist, or has no leader that responds")
+    return {only: ranges[only]}
 
 
 def start_target(params: Params, newest_first: bool) -> Target:
-    offset, time = params.optional_number("offset"), params.optional_number("time_ms")
+    """Return the start of a query, which includes the record at `offset`, or the whole second of `time_ms`."""
+    offset, time = params.optional_number("offset"), params.optional_number("time_ms", maximum=MAX_TIME_MS)
     if offset is not None:
-        # The list includes the record at `offset`.
         return Target(offset=offset + 1 if newest_first else offset)
     if time is not None:
-        return Target(time=time)
+        second_ms = time - time % 1000
+        return Target(time=second_ms + 1000 if newest_first else second_ms)
     return Target(time=LATEST if newest_first else EARLIEST)
 
 
-def parse_cursor(cursor: str) -> Mapping[int, int]:
-    """Parse a cursor into an offset per partition."""
-    offsets = {}
-    for each in cursor.split(",") if cursor else ():
-        number, _, offset = each.partition(":")
-        if not (each.isascii() and number.isdigit() and offset.isdigit() and len(each) < 40):
-            raise HttpError(400, "cursor must come from a previous response")
-        offsets[int(number)] = int(offset)
-    return offsets
+def partition_scan(number: int, span: OffsetRange, start: int, newest_first: bool) -> PartitionScan:
+    start = min(max(start, span.first), span.end)
+    if newest_first:
+        return PartitionScan(number, span.first, start, newest_first)
+    return PartitionScan(number, start, span.end, newest_first)
+
+
+def end_at_stable_offsets(cluster: Cluster, topic: str, scans: Sequence[PartitionScan]) -> int:
+    """Keep the scans from reading past an open transaction. Return how many of them that has shortened."""
+    unread = {(topic, scan.number): scan for scan in scans if scan.needs_read}
+    ends = {partition: scan.end for partition, scan in unread.items()}
+    stable = stable_ends(cluster, ends, TRANSACTION_WAIT_MS)
+    for partition, scan in unread.items():
+        scan.end = max(stable[partition], scan.first)
+    return sum(stable[partition] < end for partition, end in ends.items())
 
 
 def part_to_json(
@@ -193,12 +214,19 @@ def part_to_json(
     return encoded | {"reason": record.errors[part]} if part in record.errors else encoded
 
 
-def record_row(record: DecodedRecord, matches: list[Match]) -> dict[str, Any]:
-    """Return the preview of a record, with the excerpts that match the search."""
+def record_position(record: DecodedRecord) -> dict[str, Any]:
+    """Return the fields that identify a record of a topic."""
     return {
         "partition": record.partition,
         "offset": record.record.offset,
         "timestamp": record.record.timestamp,
+        "digest": record.digest(),
+    }
+
+
+def record_row(record: DecodedRecord, matches: list[Match]) -> dict[str, Any]:
+    """Return the preview of a record, with the excerpts that match the search."""
+    return record_position(record) | {
         "key": part_to_json(record, "key", PREVIEW_KEY_BYTES),
         "value": part_to_json(record, "value", PREVIEW_VALUE_BYTES, preview_start(record, matches)),
         "headers": headers_to_json(record.record, PREVIEW_HEADERS, PREVIEW_KEY_BYTES),
@@ -218,30 +246,3 @@ def preview_start(record: DecodedRecord, matches: list[Match]) -> int:
 
 def headers_to_json(record: Record, max_count: int, max_bytes: int) -> list[Any]:
     return [[name[:max_bytes], bytes_to_json(value, max_bytes)] for name, value in record.headers[:max_count]]
-
-
-def show_record(cluster: Cluster, params: Params) -> Any:
-    """Return the record at `topic`, `partition` and `offset`."""
-    topic, number = params.text("topic"), params.number("partition")
-    record = read_record(cluster, topic, number, params.number("offset"))
-    decoded = DecodedRecord(topic, number, record, params.schemas)
-    return record_row(decoded, []) | {
-        "key": part_to_json(decoded, "key", MAX_VALUE_BYTES, indent=2),
-        "value": part_to_json(decoded, "value", MAX_VALUE_BYTES, indent=2),
-        "headers": headers_to_json(record, MAX_HEADERS, MAX_HEADER_BYTES),
-        "has_all_headers": len(record.headers) <= MAX_HEADERS
-        and all(max(len(name), len(value or b"")) <= MAX_HEADER_BYTES for name, value in record.headers),
-    }
-
-
-def read_record(cluster: Cluster, name: str, number: int, offset: int) -> Record:
-    (topic,) = require_topics(cluster, [name])
-    leaders = {each.partition_index: each.leader_id for each in topic.partitions}
-    if leaders.get(number, -1) < 0:
-        raise NotFound(f"partition {number} of {name} does not exist or has no leader")
-    with read_slot():
-        chunk = ChunkReader(cluster, name, leaders).read({number: (offset, offset + 1)}, True)[number]
-    found = next((record for record in chunk.records if record.offset == offset), None)
-    if found is None:
-        raise NotFound(f"offset {offset} of {name}-{number}: {chunk.error or 'the record no longer exists'}")
-    return found

@@ -8,10 +8,22 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from pykbroker.client.cluster import Cluster
 from pykbroker.client.errors import AuthenticationFailed, BrokerUnavailable, NotFound
 from pykbroker.client.settings import ClientSettings
-from pykbroker.console import access, brokers, changes, download, groups, records, schemas, topics
+from pykbroker.console import (
+    access,
+    brokers,
+    changes,
+    download,
+    groups,
+    opened_record,
+    produce,
+    records,
+    schemas,
+    topics,
+)
 from pykbroker.console.client_pool import BrokerUnresponsive, ClientPool
 from pykbroker.console.client_requests import list_requests, show_request
 from pykbroker.console.params import Params
+from pykbroker.console.pending_changes import apply_change, previewed
 from pykbroker.errors import ExitCode, StartError
 from pykbroker.web.web_server import HttpError
 
@@ -32,7 +44,7 @@ GET_ROUTES: Mapping[str, Handler] = {
     "topic": topics.show_topic,
     "settings": topics.show_settings,
     "records": records.list_records,
-    "record": records.show_record,
+    "record": opened_record.show_record,
     "record-lines": download.list_lines,
     "readers": groups.list_topic_groups,
     "groups": groups.list_groups,
@@ -40,16 +52,18 @@ GET_ROUTES: Mapping[str, Handler] = {
     "lags": groups.list_lags,
 }
 POST_ROUTES: Mapping[str, Handler] = {
-    "create-topic": changes.handle_create_topic,
-    "delete-topic": changes.delete_topic,
-    "change-setting": changes.change_setting,
-    "produce": changes.write_record,
-    "reset-group": changes.reset_group,
-    "delete-group": changes.handle_delete_group,
+    "create-topic": previewed(changes.plan_topic_creation),
+    "delete-topic": previewed(changes.plan_topic_deletion),
+    "change-setting": previewed(changes.plan_setting_change),
+    "produce": previewed(produce.plan_record),
+    "reset-group": previewed(changes.plan_group_reset),
+    "delete-group": previewed(changes.plan_group_deletion),
+    "apply": apply_change,
 }
 REGISTRY_ROUTES: Mapping[str, Callable[[Params], Any]] = {
     "subjects": schemas.list_subjects,
     "subject": schemas.show_subject,
+    "topic-subjects": produce.show_topic_subjects,
 }
 
 

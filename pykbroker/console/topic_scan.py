@@ -2,6 +2,9 @@
 
 Each partition has a range of unread offsets, which shrinks in the direction of the scan. It is read in chunks. The
 chunk size grows after each successful read, and shrinks down to one record to isolate an oversized or corrupt one.
+
+A merge needs a chunk of each of its partitions in memory. So a wide topic is scanned in rounds of MAX_PARTITIONS
+partitions, and only the records of one round are ordered by timestamp.
 """
 
 from __future__ import annotations
@@ -16,6 +19,7 @@ from pykbroker.console.chunk_reader import ChunkReader, RecordChunk
 from pykbroker.machine.clock import Clock
 from wire.records.record import Record
 
+MAX_PARTITIONS = 100  # per round
 INITIAL_CHUNK_OFFSETS = 64
 MAX_CHUNK_OFFSETS = 4096
 MAX_SCAN_BYTES = 64 * 1024 * 1024
@@ -115,6 +119,8 @@ class TopicScan:
     examined in merge order, so the cursors separate the examined records from the others wherever the scan stops.
 
     Attributes:
+        partitions: The partitions of the current round.
+        waiting: The partitions of later rounds.
         searched: The number of examined records.
         searched_to_ms: The timestamp of the last one.
     """
@@ -123,6 +129,7 @@ class TopicScan:
     reader: ChunkReader
     newest_first: bool
     clock: Clock
+    waiting: Sequence[PartitionScan] = ()
     searched: int = 0
     searched_to_ms: int | None = None
     _deadline_ms: int | None = None
@@ -137,7 +144,11 @@ class TopicScan:
                 if part.buffered:
                     heappush(heads, (sign * part.buffered[0].timestamp, sign * part.number, part))
             if not heads:
-                return
+                if not self.waiting:
+                    return
+                self.partitions = pending = self.waiting[:MAX_PARTITIONS]
+                self.waiting = self.waiting[MAX_PARTITIONS:]
+                continue
             part = heappop(heads)[2]
             row = self._examine(part.number, part.buffered.popleft(), describe)
             self._start_limits()
@@ -180,4 +191,4 @@ class TopicScan:
 
     @property
     def has_more(self) -> bool:
-        return any(part.buffered or part.needs_read for part in self.partitions)
+        return bool(self.waiting) or any(part.buffered or part.needs_read for part in self.partitions)

@@ -140,7 +140,6 @@ def setting_rows(cluster: Cluster, kind: int, name: str) -> Any:
             "source": row.source,
             "sensitive": row.is_sensitive,
             "own": row.is_override,
-            "otherwise": row.synonyms[1][1] if row.is_override and len(row.synonyms) > 1 else None,
             "doc": MARKUP.sub("", row.doc or ""),
         }
         for row in rows

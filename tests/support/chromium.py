@@ -116,6 +116,15 @@ class Page:
         self._call("Input.dispatchKeyEvent", type="keyDown", key=key, text=text)
         self._call("Input.dispatchKeyEvent", type="keyUp", key=key)
 
+    def click_at(self, x: float, y: float, count: int = 1) -> None:
+        """Click with the mouse. `count` is 2 for the second click of a double click."""
+        for kind in ("mousePressed", "mouseReleased"):
+            self._call("Input.dispatchMouseEvent", type=kind, x=x, y=y, button="left", clickCount=count)
+
+    def emulate_time_zone(self, name: str) -> None:
+        """Emulate an IANA time zone. An empty name restores that of the machine."""
+        self._call("Emulation.setTimezoneOverride", timezoneId=name)
+
     def type(self, text: str) -> None:
         """Insert text at the focus, replacing the selection."""
         self._call("Input.insertText", text=text)

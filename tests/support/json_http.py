@@ -28,3 +28,12 @@ def call_api(console: ConsoleListener, path: str, body: Any = None, /, **headers
     method, data = ("GET", None) if body is None else ("POST", json.dumps(body))
     given = {name.replace("_", "-"): value for name, value in headers.items()}
     return request_json(f"http://127.0.0.1:{console.port.number}", method, path, data, given)
+
+
+def apply_api(console: ConsoleListener, path: str, body: Any) -> tuple[int, Any]:
+    """Preview a change and apply it. Return the first error, or else the status 200 and the preview."""
+    status, preview = call_api(console, path, body)
+    if status != 200:
+        return status, preview
+    status, result = call_api(console, "/api/apply", {"change": preview["change"]})
+    return status, preview if status == 200 else result

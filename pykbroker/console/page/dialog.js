@@ -1,91 +1,101 @@
-// The dialog for changes: a form, followed by a confirmation.
+// The dialog for changes: a form, followed by the server's preview. Confirming applies the change that the server previewed.
 
+import { apiPost } from "./api.js";
 import { formatMessage } from "./components.js";
 import { h } from "./dom.js";
 
 /**
- * Open the dialog. An error from `summary` or `act` is shown in it.
+ * Open the dialog. An error from any of its steps is shown in it.
  *
- * fields: The form, as [{name, label, value, hint, kind: "text" | "number" | "area" | "choice" | "check", options}].
- *   A field {draw} creates an element that keeps its own state. Without fields, only the confirmation is shown.
- * summary(values): Returns the elements that describe the change. It may call the API.
+ * fields: The form, or a promise of it, as [{name, label, value, hint, kind, options}]. `kind` is "text", "number", "area",
+ *   "choice" or "check". A field {draw} creates an element that keeps its own state. Without fields, there is no form.
+ * route, request(values): The API route that previews the change, and its parameters.
+ * summary(preview): Returns the elements that describe the change.
  * confirmText: Text that the user must type to confirm.
- * isDangerous(): Whether the change destroys something. It is called after `summary`.
- * act(values): Applies the change.
+ * action: The title of the button that applies the change.
+ * isDangerous(preview): Whether the change destroys something.
+ * onApplied(preview): Called after the change.
  */
-export function openDialog({ title, fields = [], summary, confirmText, action, isDangerous, act }) {
+export async function openDialog(options) {
+  const { title, route, request, summary, confirmText, action, isDangerous, onApplied } = options;
   const dialog = h("dialog", { "aria-label": title, onclose: () => dialog.remove() });
-  const values = Object.fromEntries(fields.map((field) => [field.name, field.value ?? ""]));
   const close = () => dialog.close();
+  const cancel = { title: "Cancel", run: close };
+  let fields;
+  let values;
 
-  const show = (content, onBack, nextLabel, onNext, kind) => {
-    const errorLine = h("p", { class: "bad", role: "alert" });
-    const onsubmit = async (event) => {
-      event.preventDefault();
-      const buttons = [...event.target.querySelectorAll("button")];
-      buttons.forEach((button) => (button.disabled = true));
-      try {
-        await onNext();
-      } catch (error) {
-        errorLine.replaceChildren(...formatMessage(error.message));
-      }
-      buttons.forEach((button) => (button.disabled = false));
-    };
-    const buttons = [
-      h("button", { type: "button", onclick: onBack }, onBack === close ? "Cancel" : "Back"),
-      h("button", { class: kind }, nextLabel),
-    ];
-    dialog.replaceChildren(
-      h(
-        "form",
-        { onsubmit },
-        h("h2", null, title),
-        content,
-        errorLine,
-        h("p", { class: "buttons" }, buttons),
-      ),
-    );
-    dialog.querySelector("input, textarea, .buttons button:last-child")?.focus();
+  const showForm = () => {
+    const content = fields.map((field) => (field.draw ? field.draw() : input(field, values)));
+    showStep(dialog, title, content, cancel, { title: "Continue", run: showPreview, kind: "strong" });
   };
 
-  const showForm = () =>
-    show(
-      fields.map((field) => (field.draw ? field.draw() : input(field, values))),
-      close,
-      "Continue",
-      showConfirmation,
-      "strong",
-    );
-
-  const showConfirmation = async () => {
-    const description = await summary(values);
-    const confirmInput =
-      confirmText && h("input", { required: true, autocomplete: "off", spellcheck: "false" });
+  const showPreview = async () => {
+    const preview = await apiPost(route, request(values));
+    const confirmInput = h("input", { required: true, autocomplete: "off", spellcheck: "false" });
     const confirmField =
       confirmText &&
       h("label", null, h("span", null, "Type ", h("strong", null, confirmText), " to confirm"), confirmInput);
     const apply = async () => {
       if (confirmText && confirmInput.value !== confirmText)
         throw new Error(`“${confirmInput.value}” does not match`);
-      await act(values);
-      dialog.close();
+      await apiPost("apply", { change: preview.change });
+      close();
+      onApplied(preview);
     };
-    show(
-      [description, confirmField],
-      fields.length ? showForm : close,
-      action,
-      apply,
-      isDangerous?.() ? "danger strong" : "strong",
-    );
+    const back = fields.length ? { title: "Back", run: showForm } : cancel;
+    const kind = isDangerous?.(preview) ? "danger strong" : "strong";
+    showStep(dialog, title, [summary(preview), confirmField], back, { title: action, run: apply, kind });
   };
 
   document.body.append(dialog);
   dialog.showModal();
-  if (fields.length) showForm();
-  else
-    showConfirmation().catch((error) =>
-      show(h("p", null, formatMessage(error.message)), close, "Close", close, ""),
-    );
+  showStep(dialog, title, h("p", { class: "waiting" }, "Loading…"), cancel);
+  try {
+    fields = (await options.fields) ?? [];
+    values = Object.fromEntries(fields.map((field) => [field.name, field.value ?? ""]));
+    if (fields.length) showForm();
+    else await showPreview();
+  } catch (error) {
+    const message = h("p", { class: "bad", role: "alert" }, formatMessage(error.message));
+    showStep(dialog, title, message, { title: "Close", run: close });
+  }
+}
+
+/**
+ * Show one step, with the buttons `back` and `next`, each {title, run, kind}.
+ *
+ * The gesture that ends one step must not end the next, whose button is in the same place. So the buttons ignore the second
+ * click of a double click, and do not get the focus, where a repeated Enter would press them.
+ */
+function showStep(dialog, title, content, back, next = null) {
+  const heading = h("h2", { tabindex: "-1" }, title);
+  const errorLine = h("p", { class: "bad", role: "alert" });
+  const isBusy = () => form.ariaBusy === "true"; // A disabled button would lose the focus.
+  const onsubmit = async (event) => {
+    event.preventDefault();
+    if (isBusy()) return;
+    form.ariaBusy = "true";
+    try {
+      await next.run();
+    } catch (error) {
+      errorLine.replaceChildren(...formatMessage(error.message));
+    }
+    form.ariaBusy = "false";
+  };
+  const isSingleClick = (event) => event.detail <= 1;
+  const onBack = (event) => {
+    if (isSingleClick(event) && !isBusy()) back.run();
+  };
+  const onNext = (event) => {
+    if (!isSingleClick(event)) event.preventDefault();
+  };
+  const buttons = [
+    h("button", { type: "button", onclick: onBack }, back.title),
+    next && h("button", { class: next.kind, onclick: onNext }, next.title),
+  ];
+  const form = h("form", { onsubmit }, heading, content, errorLine, h("p", { class: "buttons" }, buttons));
+  dialog.replaceChildren(form);
+  (form.querySelector("input, textarea") ?? heading).focus();
 }
 
 function input({ name, label, hint, kind, options, ...attributes }, values) {

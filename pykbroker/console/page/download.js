@@ -4,7 +4,7 @@ import { apiGet } from "./api.js";
 import { formatMessage } from "./components.js";
 import { h, render } from "./dom.js";
 import { bytes, counted } from "./format.js";
-import { addCoverage, decodingWarning, isSearch, partitionWarnings, warning } from "./record_coverage.js";
+import { addCoverage, decodingWarning, isSearch, offlineWarning, warning } from "./record_coverage.js";
 
 export const limits = { fileBytes: 100 * 1024 * 1024 }; // The browser holds the file until it is saved.
 
@@ -92,7 +92,12 @@ function saveAndReport(query, file, stopReason) {
         `Reading failed at ${counted(unreadable, "offset")}, so records are missing. `,
         h("small", null, `First at partition ${first.partition}, offset ${first.offset}: ${first.trouble}`),
       ),
-    ...(coverage ? partitionWarnings(coverage) : []),
+    coverage && offlineWarning(coverage),
+    coverage?.unstable_partitions > 0 &&
+      warning(
+        `An open transaction hides the latest records of ${counted(coverage.unstable_partitions, "partition")}. `,
+        "Download again when it has ended.",
+      ),
   ].filter(Boolean);
   const name = `${query.topic}${warnings.length ? "-partial" : ""}.jsonl`;
   if (records) save(name, file.pieces);
@@ -101,7 +106,8 @@ function saveAndReport(query, file, stopReason) {
     ? [`Saved ${which}${counted(records, "record")} (${bytes(file.size)}) as `, h("code", null, name), "."]
     : "No records were found, so no file was saved.";
   const consequence = isSearch(query) ? ", so matches may be missing" : ", and only the stored bytes were saved";
-  return [h("p", null, summary), warnings, coverage && decodingWarning(coverage, consequence)];
+  const note = h("p", { class: "quiet" }, "A download has no records of aborted transactions.");
+  return [h("p", null, summary), note, warnings, coverage && decodingWarning(coverage, consequence)];
 }
 
 function save(name, pieces) {

@@ -13,20 +13,18 @@ export function addCoverage(previous, next) {
     searched: previous.searched + next.searched,
     undecoded: previous.undecoded + next.undecoded,
     undecoded_example: previous.undecoded_example ?? next.undecoded_example,
-    omitted_partitions: Math.max(previous.omitted_partitions, next.omitted_partitions),
+    unstable_partitions: Math.max(previous.unstable_partitions, next.unstable_partitions),
     offline_partitions: Math.max(previous.offline_partitions, next.offline_partitions),
   };
 }
 
 export const warning = (...text) => h("p", { class: "warn coverage" }, text);
 
-export function partitionWarnings({ omitted_partitions: omitted, offline_partitions: offline }) {
-  return [
-    omitted > 0 &&
-      warning(`${counted(omitted, "more partition")} with records not read. Select a partition to see them.`),
-    offline > 0 && warning(`${counted(offline, "offline partition")} not read.`),
-  ];
-}
+export const offlineWarning = ({ offline_partitions: offline }) =>
+  offline > 0 && warning(`${counted(offline, "partition")} not read, for lack of a leader that responds.`);
+
+export const waitingWarning = ({ waiting_partitions: waiting }) =>
+  waiting > 0 && warning(`${counted(waiting, "more partition")} not read yet. Their records follow at the end of the list.`);
 
 export function decodingWarning({ undecoded, undecoded_example: example }, consequence) {
   return (

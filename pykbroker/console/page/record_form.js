@@ -1,99 +1,131 @@
 // Form fields for a record's bytes, which the user enters as text, hex, JSON for a schema, or null.
 //
-// Unedited parts are not sent: the server copies them from the original record. So they stay byte-identical, even if a
-// browser field cannot represent them.
+// A draft has one content: the user's last `edit`, or else the `original`. Its `format` only selects how the field shows that
+// content, so trying the formats loses nothing. Unedited parts are not sent: the server copies them from the original
+// record. So they stay byte-identical, even if a browser field cannot represent them.
 
+import { formatMessage } from "./components.js";
 import { h } from "./dom.js";
 import { bytes, counted } from "./format.js";
-import { loadedSize, toBytes } from "./record_text.js";
+import { isWhole, toBytes, toHex } from "./record_text.js";
 
-const FORMATS = { text: "text", hex: "hex", schema: "JSON with schema", null: "null" };
+const FORMATS = { schema: "JSON with schema", text: "text", hex: "hex", null: "null" };
+const NOT_EDITABLE = /[\x00-\x08\x0b-\x1f\x7f]/; // These are invisible, and a textarea turns \r into \n.
+export const EMPTY = { size: 0, text: "" }; // The original of a new part.
 
-const toHex = (data) => [...data].map((each) => each.toString(16).padStart(2, "0")).join(" ");
-
-/** Return a field's initial state for bytes from the API. */
-export function createDraft(original) {
-  const base = {
-    original,
-    isComplete: original === null || loadedSize(original) === original.size,
-    usesCrlf: false,
-  };
-  if (original === null) return { ...base, format: "null", input: "" };
-  const { decoded } = original;
-  if (decoded?.size && loadedSize(decoded) === decoded.size)
-    return { ...base, format: "schema", input: decoded.text };
-  const lines = original.text?.replaceAll("\r\n", "");
-  const usesCrlf = original.text?.includes("\r") ?? false; // A textarea turns every line ending into \n.
-  if (original.text === undefined || (usesCrlf && /[\r\n]/.test(lines)))
-    return { ...base, format: "hex", input: toHex(toBytes(original)) };
-  return { ...base, format: "text", input: original.text.replaceAll("\r\n", "\n"), usesCrlf };
+/** Return a field's initial state for bytes from the API. `newFormat` is the format for a part that is null or EMPTY. */
+export function createDraft(original, newFormat = "text") {
+  const text = original?.text ?? "";
+  const usesCrlf = text.includes("\r\n") && !/[\r\n]/.test(text.replaceAll("\r\n", ""));
+  const draft = { original, edit: null, format: newFormat, newFormat, usesCrlf };
+  const isText = original?.text !== undefined && (usesCrlf || !text.includes("\r"));
+  if (original === null) draft.format = "null";
+  else if (decodedJson(original) !== undefined) draft.format = "schema";
+  else if (original !== EMPTY) draft.format = isText ? "text" : "hex";
+  return draft;
 }
 
-/** Encode a draft for the API. Throw an error for invalid hex. */
-export function encodeDraft({ format, input, usesCrlf }, label) {
-  if (format === "null") return null;
-  if (format === "text") return { text: usesCrlf ? input.replaceAll("\n", "\r\n") : input };
-  if (format === "schema") return { schema: input };
-  const digits = input.replace(/\s/g, "");
+/** Return the JSON that a schema has decoded these bytes to, if the API has sent all of it. */
+const decodedJson = ({ schema, decoded }) => (schema && decoded && isWhole(decoded) ? decoded.text : undefined);
+
+/** Return what the field shows. Throw an error if the content has no such form. */
+function fieldText(draft) {
+  const { original, edit, format } = draft;
+  if (format === "null" || edit?.input === "") return "";
+  if (edit === null) {
+    const json = original && decodedJson(original);
+    if (format === "schema" && json) return json;
+  } else if ((edit.format === "hex") === (format === "hex")) {
+    return edit.input;
+  } else if (edit.format === "schema") {
+    throw new Error("edited JSON has no bytes until its preview; choose “JSON with schema”, or type a replacement");
+  }
+  const data = toBytes(contentBytes(draft));
+  return format === "hex" ? toHex(data) : decodeText(data, draft.usesCrlf);
+}
+
+/** Return a draft's content as {text} or {hex}. Throw an error for invalid hex. */
+function contentBytes({ original, edit, usesCrlf }) {
+  if (edit === null) return original ?? EMPTY;
+  if (edit.format !== "hex") return { text: usesCrlf ? edit.input.replaceAll("\n", "\r\n") : edit.input };
+  const digits = edit.input.replace(/\s/g, "");
   if (digits.length % 2 || /[^0-9a-f]/i.test(digits))
-    throw new Error(`${label}: hex must be pairs of the digits 0-9 and a-f, such as 00 ff`);
+    throw new Error("hex must be pairs of the digits 0-9 and a-f, such as 00 ff");
   return { hex: digits };
 }
 
-/** Create a field that edits `draft` in place. `head` replaces the label, and `extra` follows the format selector. */
-export function bytesField(label, draft, rows, head = h("span", { class: "quiet" }, label), extra = null) {
-  if (!draft.isComplete) return readOnlyField(label, bytes(draft.original.size));
+function decodeText(data, usesCrlf) {
+  const error = new Error("these bytes are not text; choose “hex”, or type a replacement");
+  let text;
+  try {
+    text = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true }).decode(data);
+  } catch {
+    throw error;
+  }
+  if (usesCrlf) text = text.replaceAll("\r\n", "\n");
+  if (NOT_EDITABLE.test(text)) throw error;
+  return text;
+}
+
+/** Encode a draft for the API. Throw an error if its field does not show its content. */
+export function encodeDraft(draft, label) {
+  if (draft.format === "null") return null;
+  try {
+    const shown = fieldText(draft);
+    if (draft.format === "schema") return { schema: shown };
+    const { text, hex } = contentBytes(draft);
+    return { text, hex };
+  } catch (error) {
+    throw new Error(`${label}: ${error.message}`);
+  }
+}
+
+/** Return whether a draft's field shows its original. */
+export function isUnchanged({ original, edit, format }) {
+  if (!isWhole(original)) return true;
+  if (original === null || format === "null") return original === null && format === "null";
+  return edit === null && (format !== "schema" || decodedJson(original) !== undefined);
+}
+
+/**
+ * Create a field that edits `draft` in place.
+ *
+ * hasSchemas: Whether to offer JSON for a schema.
+ * head, extra: What replaces the label, and what follows the format selector.
+ */
+export function bytesField(label, draft, { rows = 1, hasSchemas = false, head = null, extra = null }) {
+  if (!isWhole(draft.original)) return readOnlyField(label, bytes(draft.original.size));
   const status = h("small", { role: "status" });
-  const area = h("textarea", {
-    "aria-label": label,
-    rows,
-    spellcheck: "false",
-    placeholder: draft.format === "null" ? "null" : null,
-    oninput() {
-      draft.input = area.value;
-      if (draft.format === "null") choose("text");
-    },
-  });
-  area.value = draft.input;
-  const choose = (format) => {
-    draft.format = select.value = format;
-    area.placeholder = format === "null" ? "null" : "";
+  const oninput = () => {
+    if (draft.format === "null") draft.format = select.value = draft.newFormat;
+    draft.edit = { format: draft.format, input: area.value };
+    area.placeholder = "";
+    status.replaceChildren();
   };
-  const convertTo = (format) => {
-    status.textContent = "";
+  const area = h("textarea", { "aria-label": label, rows, spellcheck: "false", oninput });
+  const showContent = () => {
+    area.placeholder = draft.format === "null" ? "null" : "";
+    status.replaceChildren();
     try {
-      const data = toBytes(encodeDraft(draft, label) ?? { text: "" });
-      if (format === "text" || format === "schema") draft.input = decodeText(data);
-      else draft.input = format === "hex" ? toHex(data) : "";
-      draft.usesCrlf = false;
-      area.value = draft.input;
-      choose(format);
+      area.value = fieldText(draft);
     } catch (error) {
-      status.textContent = error.message;
-      choose(draft.format);
+      area.value = "";
+      status.replaceChildren(...formatMessage(error.message));
     }
+  };
+  const onchange = () => {
+    draft.format = select.value;
+    showContent();
   };
   const select = h(
     "select",
-    { "aria-label": `${label}: format`, onchange: () => convertTo(select.value) },
+    { "aria-label": `${label}: format`, onchange },
     Object.entries(FORMATS)
-      .filter(([format]) => format !== "schema" || draft.original?.decoded)
+      .filter(([format]) => format !== "schema" || hasSchemas)
       .map(([format, title]) => h("option", { value: format, selected: format === draft.format }, title)),
   );
-  return h("div", { class: "bytes-field" }, head, select, extra, area, status);
-}
-
-function decodeText(data) {
-  const decoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
-  let text;
-  try {
-    text = decoder.decode(data);
-  } catch {
-    throw new Error("These bytes are not valid UTF-8.");
-  }
-  if (text.includes("\r"))
-    throw new Error("A text field cannot hold the carriage returns (0d) in these bytes.");
-  return text;
+  showContent();
+  return h("div", { class: "bytes-field" }, head ?? h("span", { class: "quiet" }, label), select, extra, area, status);
 }
 
 const readOnlyField = (label, size) =>
@@ -114,7 +146,7 @@ export function headersField(drafts, readOnlyCount) {
     {
       type: "button",
       onclick() {
-        drafts.push({ name: "", value: createDraft({ size: 0, text: "" }) });
+        drafts.push({ name: "", value: createDraft(EMPTY) });
         draw();
         list.querySelector(".bytes-field:last-of-type input").focus();
       },
@@ -140,7 +172,8 @@ export function headersField(drafts, readOnlyCount) {
       { type: "button", "aria-label": `Remove header ${index + 1}`, onclick: remove },
       "Remove",
     );
-    return bytesField(`Value of header ${index + 1}`, each.value, 1, name, button);
+    const rows = each.value.original?.text?.includes("\n") ? 4 : 1;
+    return bytesField(`Value of header ${index + 1}`, each.value, { rows, head: name, extra: button });
   };
   draw();
   return h("fieldset", null, h("legend", { class: "quiet" }, "Headers"), list);

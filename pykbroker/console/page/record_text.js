@@ -3,8 +3,8 @@
 import { h } from "./dom.js";
 
 const MAX_HIGHLIGHT_LENGTH = 100000;
-const MAX_DUMP_BYTES = 16384;
-const TOKEN = /"(?:[^"\\]|\\.)*"|[{}[\],:]|[^\s{}[\],:"]+/g;
+const MAX_INDENT = 50; // Without a limit, the output would grow with the square of the depth.
+const TOKEN = /"[^"\\]*(?:\\.[^"\\]*)*"|[{}[\],:]|[^\s{}[\],:"]+/g;
 
 /** Return the best format for these bytes: "json", "text" or "hex". */
 export function bestFormat(bytes) {
@@ -24,27 +24,28 @@ export function renderBytes(bytes, format) {
   return format === "json" ? formatJson(text) : text;
 }
 
-/** Convert {text}, {hex} or {schema}, which is JSON text, into a Uint8Array. */
-export function toBytes({ text, hex, schema = text }) {
-  return schema !== undefined
-    ? new TextEncoder().encode(schema)
-    : Uint8Array.from(hex.match(/../g) ?? [], (pair) => parseInt(pair, 16));
+/** Convert {text} or {hex} into a Uint8Array. */
+export function toBytes({ text, hex }) {
+  if (text !== undefined) return new TextEncoder().encode(text);
+  return Uint8Array.from(hex.match(/../g) ?? [], (pair) => parseInt(pair, 16));
 }
 
+export const toHex = (data) => Array.from(data, (byte) => byte.toString(16).padStart(2, "0")).join(" ");
+
 /** Return how many bytes the API has sent, which can be fewer than `bytes.size`. */
-export const loadedSize = (bytes) => toBytes(bytes).length;
+export const loadedSize = (bytes) => (bytes.text === undefined ? bytes.hex.length / 2 : toBytes(bytes).length);
+
+/** Return whether the API has sent all of these bytes, which may be null. */
+export const isWhole = (bytes) => bytes === null || loadedSize(bytes) === bytes.size;
 
 function hexDump(data) {
   const width = matchMedia("(max-width: 700px)").matches ? 8 : 16;
   const lines = [];
-  const end = Math.min(data.length, MAX_DUMP_BYTES);
-  for (let at = 0; at < end; at += width) {
-    const row = [...data.subarray(at, Math.min(at + width, end))];
-    const digits = row.map((each) => each.toString(16).padStart(2, "0")).join(" ");
+  for (let at = 0; at < data.length; at += width) {
+    const row = [...data.subarray(at, at + width)];
     const ascii = row.map((each) => (each > 31 && each < 127 ? String.fromCharCode(each) : "·")).join("");
-    lines.push(`${at.toString(16).padStart(6, "0")} ${digits.padEnd(3 * width)}${ascii}`);
+    lines.push(`${at.toString(16).padStart(6, "0")} ${toHex(row).padEnd(3 * width)}${ascii}`);
   }
-  if (end < data.length) lines.push("…");
   return h("span", { class: "dump" }, lines.join("\n"));
 }
 
@@ -54,7 +55,7 @@ function formatJson(text) {
   const tokens = text.match(TOKEN) ?? [];
   const isHighlighted = text.length <= MAX_HIGHLIGHT_LENGTH;
   let depth = 0;
-  const line = () => out.push(`\n${"  ".repeat(depth)}`);
+  const line = () => out.push(`\n${"  ".repeat(Math.min(depth, MAX_INDENT))}`);
   tokens.forEach((token, index) => {
     const next = tokens[index + 1];
     if (token === "{" || token === "[") {
@@ -76,7 +77,7 @@ function formatJson(text) {
     else
       out.push(isHighlighted ? h("span", { class: next === ":" ? "key" : tokenClass(token) }, token) : token);
   });
-  return out;
+  return isHighlighted ? out : out.join("");
 }
 
 function tokenClass(token) {

@@ -1,22 +1,20 @@
 // The Records tab of a topic: a list that loads more on demand, and the details of each opened record.
 
 import { apiGet } from "./api.js";
-import { resendRecord } from "./changes.js";
 import { cell, empty, formatMessage, healthBadge, table } from "./components.js";
 import { h } from "./dom.js";
 import { bytes, count, counted, time } from "./format.js";
-import { addCoverage, decodingWarning, isSearch, partitionWarnings } from "./record_coverage.js";
+import { resendRecord } from "./produce.js";
+import { addCoverage, decodingWarning, isSearch, offlineWarning, waitingWarning } from "./record_coverage.js";
 import { filters } from "./record_filters.js";
-import { bestFormat, loadedSize, renderBytes } from "./record_text.js";
+import { KEY_VIEWS, recordParts } from "./record_parts.js";
 import { redraw, showNotice } from "./shell.js";
 import { topicHead } from "./topics.js";
 
 const CONTEXT_LENGTH = 10; // These characters on each side of a match stay visible in a narrow column.
 const TIME_LENGTH = "12:00:00.000".length; // A longer timestamp includes the date.
-const FORMATS = { schema: "Decoded", json: "JSON", text: "Text", hex: "Hex", integer: "Integer", uuid: "UUID" };
-const KEY_VIEWS = ["integer", "uuid"];
-const opened = new Map(); // By "topic:partition:offset": the loaded record or the error, and the chosen formats.
-const keyOf = (topic, row) => `${topic}:${row.partition}:${row.offset}`;
+const opened = new Map(); // By `keyOf`: the state for `recordParts`, or one with an error.
+const keyOf = (topic, row) => `${topic}:${row.partition}:${row.offset}:${row.digest}`;
 
 export const records = {
   title: ({ path }) => path[1],
@@ -51,13 +49,14 @@ export const records = {
       h(
         "div",
         { role: "status" },
-        partitionWarnings(data),
+        offlineWarning(data),
+        waitingWarning(data),
         isSearch(query) && decodingWarning(data, ", so matches may be missing"),
       ),
       rows.length
         ? table(
             COLUMNS,
-            rows.map((row) => recordRows(path[1], row, query.keys, cluster.may_write)),
+            rows.map((row) => recordRows(path[1], row, query.keys, cluster)),
             { class: `records${isDated ? " dated" : ""}${query.keys === "uuid" ? " uuids" : ""}` },
           )
         : emptyState(data),
@@ -68,7 +67,7 @@ export const records = {
 
 const COLUMNS = [["Time"], ["Partition", "number"], ["Offset", "number"], ["Key"], ["Value"]];
 
-function recordRows(topic, row, keyView, mayWrite) {
+function recordRows(topic, row, keyView, cluster) {
   const key = keyOf(topic, row);
   const state = opened.get(key);
   if (row.trouble) {
@@ -108,7 +107,7 @@ function recordRows(topic, row, keyView, mayWrite) {
       h(
         "tr",
         { class: "details", "data-key": `${key} details` },
-        h("td", { colspan: 5 }, details(topic, state, view, mayWrite)),
+        h("td", { colspan: 5 }, details(state, view, cluster)),
       ),
   ];
 }
@@ -145,93 +144,31 @@ function excerpt({ place, before, text, after }) {
 async function toggle(topic, row, key) {
   if (String(getSelection())) return; // The user is selecting text.
   if (opened.delete(key)) return redraw();
-  opened.set(key, {});
+  const state = { source: { topic, partition: row.partition, offset: row.offset, digest: row.digest } };
+  opened.set(key, state);
   redraw();
   try {
-    const record = await apiGet("record", { topic, partition: row.partition, offset: row.offset });
-    if (opened.has(key)) opened.set(key, { record });
+    state.record = await apiGet("record", state.source);
   } catch (error) {
-    if (opened.has(key)) opened.set(key, { error });
+    state.error = error;
   }
   redraw();
 }
 
-function details(topic, state, keyView, mayWrite) {
-  if (state.error) return h("p", { class: "warn" }, state.error.message);
+function details(state, keyView, cluster) {
+  if (state.error) return h("p", { class: "warn" }, formatMessage(state.error.message));
   if (!state.record) return h("p", { class: "quiet" }, "Loading…");
-  const { record } = state;
+  const { record, source } = state;
+  const resend = () => resendRecord(source, record, cluster.has_schemas);
   return [
     h(
       "p",
       { class: "quiet position" },
       `${time(record.timestamp, true)}, partition ${record.partition}, offset ${record.offset}`,
-      mayWrite && h("button", { class: "resend", onclick: () => resendRecord(topic, record) }, "Resend"),
+      cluster.may_write && h("button", { class: "resend", onclick: resend }, "Resend"),
     ),
-    bytesSection("Key", record.key, state, keyView),
-    bytesSection("Value", record.value, state),
-    record.headers.length > 0 && headersSection(record),
+    recordParts(state, redraw, keyView),
   ];
-}
-
-function headersSection(record) {
-  const omitted = record.header_count - record.headers.length;
-  return h(
-    "section",
-    null,
-    h("h2", null, "Headers"),
-    h(
-      "dl",
-      { class: "headers" },
-      record.headers.map(([name, value]) => [h("dt", null, name), h("dd", null, preview(value))]),
-    ),
-    omitted > 0 && h("p", { class: "quiet" }, `${counted(omitted, "more header")}`),
-  );
-}
-
-function bytesSection(title, value, state, keyView) {
-  if (value === null) return h("section", null, h("h2", null, title), h("p", { class: "quiet" }, "null"));
-  const best = value.decoded ? "schema" : bestFormat(value);
-  const format = state[title] ?? keyView ?? best;
-  const formats = best === "schema" || best === "json" ? [best, "text", "hex"] : ["text", "hex"];
-  formats.push(...KEY_VIEWS.filter((view) => view in value));
-  const isView = KEY_VIEWS.includes(format);
-  const choose = (each) => () => {
-    state[title] = each;
-    redraw();
-  };
-  const button = (each) =>
-    h("button", { "aria-pressed": String(each === format), onclick: choose(each) }, FORMATS[each]);
-  const copy = h("button", { onclick: copyShown }, "Copy");
-  const shown = format === "schema" ? value.decoded : value;
-  const shownSize = loadedSize(shown);
-  return h(
-    "section",
-    null,
-    h(
-      "h2",
-      null,
-      title,
-      h("small", null, bytes(value.size)),
-      h("span", { class: "formats" }, formats.map(button), navigator.clipboard && copy),
-    ),
-    value.reason && !isView && h("p", { class: "warn" }, `Decoding failed: ${value.reason}`),
-    h(
-      "pre",
-      { tabindex: "0" },
-      isView ? value[format] : renderBytes(shown, format === "schema" ? bestFormat(shown) : format),
-    ),
-    shownSize < shown.size &&
-      h("p", { class: "quiet" }, `Showing the first ${bytes(shownSize)} of ${bytes(shown.size)}.`),
-  );
-}
-
-async function copyShown({ target: button }) {
-  try {
-    await navigator.clipboard.writeText(button.closest("section").querySelector("pre").textContent);
-    button.textContent = "Copied";
-  } catch {
-    button.textContent = "Clipboard access denied";
-  }
 }
 
 function emptyState({ cursor, query }) {
@@ -251,18 +188,22 @@ function emptyState({ cursor, query }) {
 function pager(page) {
   const { cursor, query, searched, searched_to_ms: reached } = page;
   const direction = query.order === "oldest" ? "newer" : "older";
-  const loadMore = async (event) => {
-    const button = event.target;
-    button.disabled = true;
+  const title = `${isSearch(query) ? "Search" : "Show"} ${page.waiting_partitions ? "more" : direction} records`;
+  const loadMore = async ({ target: button }) => {
+    if (page.isLoading) return;
+    const firstNew = page.rows.length;
+    page.isLoading = true;
+    redraw();
     try {
       const next = await apiGet("records", { ...query, cursor });
       Object.assign(page, addCoverage(page, next), { rows: [...page.rows, ...next.rows], isExtended: true });
     } catch (error) {
-      return showNotice(error.message);
-    } finally {
-      button.disabled = false;
+      showNotice(error.message);
     }
+    page.isLoading = false;
+    const hadFocus = document.activeElement === button;
     redraw();
+    if (hadFocus) focusAfterLoading(firstNew, button);
   };
   const upTo = reached === null ? "" : `, ${query.order === "oldest" ? "up" : "back"} to ${time(reached)}`;
   const progress = cursor
@@ -270,8 +211,15 @@ function pager(page) {
     : `${counted(searched, "record")} searched.`;
   return h(
     "p",
-    { class: page.rows.length ? "pages" : "pages centered" },
+    { class: page.rows.length ? "pages" : "pages centered", tabindex: "-1" },
     isSearch(query) && h("span", null, progress),
-    cursor && h("button", { onclick: loadMore }, `${isSearch(query) ? "Search" : "Show"} ${direction} records`),
+    cursor && h("button", { onclick: loadMore, "aria-busy": String(Boolean(page.isLoading)) }, title),
   );
+}
+
+/** Let the keyboard continue at the first new row, or else at the button or where it was. */
+function focusAfterLoading(firstNew, button) {
+  const row = document.querySelectorAll(".records tbody tr:not(.details)")[firstNew];
+  const fallback = button.isConnected ? button : document.querySelector(".pages");
+  (row?.querySelector("button") ?? fallback)?.focus();
 }

@@ -1,7 +1,7 @@
 // The list of topics, and the Partitions and Settings tabs of a topic.
 
 import { apiGet } from "./api.js";
-import { changeSetting, createTopic, deleteTopic, produce } from "./changes.js";
+import { changeSetting, createTopic, deleteTopic } from "./changes.js";
 import {
   cell,
   empty,
@@ -19,6 +19,7 @@ import {
 } from "./components.js";
 import { h } from "./dom.js";
 import { bytes, count, counted, humanize } from "./format.js";
+import { produce } from "./produce.js";
 import { routeUrl, setQuery } from "./router.js";
 
 const TOPICS_PER_PAGE = 100;

@@ -94,7 +94,9 @@ def shape_of_type(kind: AvroType) -> str:
 def shape_of_value(value: Json) -> str:
     if isinstance(value, dict):
         return "string" if is_base64(value) else "object"
-    return {str: "string", bool: "boolean", list: "array", type(None): "null"}.get(type(value), "number")
+    if isinstance(value, str):
+        return "string"
+    return {bool: "boolean", list: "array", type(None): "null"}.get(type(value), "number")
 
 
 class UnionIndex(NamedTuple):
@@ -163,14 +165,20 @@ def parse_time(kind: TimeType, text: str) -> int:
     return units
 
 
-def format_decimal(kind: DecimalType, data: bytes) -> str | None:
+class DecimalText(str):
+    """A decimal. It is a string in JSON, but can be compared as a number."""
+
+    __slots__ = ()
+
+
+def format_decimal(kind: DecimalType, data: bytes) -> DecimalText | None:
     """Return None if the number has too many digits to print."""
     unscaled = int.from_bytes(data, signed=True)
     if unscaled.bit_length() > MAX_DIGITS * 3:
         return None
     digits = str(abs(unscaled)).rjust(kind.scale + 1, "0")
     text = f"{digits[: -kind.scale]}.{digits[-kind.scale :]}" if kind.scale else digits
-    return f"-{text}" if unscaled < 0 else text
+    return DecimalText(f"-{text}" if unscaled < 0 else text)
 
 
 def parse_decimal(kind: DecimalType, value: Json) -> int:

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import json
 from base64 import b64encode
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import partial
 from http import HTTPStatus
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
@@ -19,6 +19,7 @@ from urllib.parse import SplitResult, quote, unquote, urlsplit
 from pykbroker.errors import shorten
 from pykbroker.machine import system
 from pykbroker.machine.clock import SystemClock
+from pykbroker.registry.names import DEFAULT_CONTEXT
 from pykbroker.registry.schemas import InvalidSchema, Reference, Schema, parse
 from pykbroker.registry.values.write_rules import WriteRule, write_rules
 
@@ -140,6 +141,35 @@ class RegistryClient:
         path = f"/schemas/ids/{schema_id}/subjects"
         names = self._cached(("subjects", schema_id), lambda: self._request_as(list, path))
         return [each for each in names if isinstance(each, str)]
+
+    def versions_of(self, schema_id: int | str) -> list[tuple[str, int]]:
+        """Return the subjects and versions that have the schema with an ID or a GUID, as far as the user may list them."""
+
+        def load() -> list[tuple[str, int]]:
+            try:
+                number = schema_id if isinstance(schema_id, int) else self._id_of_guid(schema_id)
+                rows = self._request_as(list, f"/schemas/ids/{number}/versions")
+                return sorted((str(row["subject"]), self._number(row, "version")) for row in rows)
+            except SchemaUnavailable as error:
+                if error.status not in (HTTPStatus.FORBIDDEN, HTTPStatus.NOT_FOUND):
+                    raise
+                return []
+            except (TypeError, LookupError, AttributeError):
+                raise SchemaUnavailable(f"the response of {self.name} has no valid versions") from None
+
+        return self._cached(("versions", schema_id), load)
+
+    def _id_of_guid(self, guid: str) -> int:
+        """Return a schema's ID in the default context. The same ID means another schema in another context."""
+        for row in self._request_as(list, f"/schemas/guids/{guid}/ids"):
+            if row["context"] == DEFAULT_CONTEXT:
+                return self._number(row, "id")
+        raise SchemaUnavailable(f"the default context has no schema {guid}", status=HTTPStatus.NOT_FOUND)
+
+    def rules_of(self, schema_id: int | str, subjects: Iterable[str]) -> tuple[WriteRule, ...]:
+        """Return the write rules that apply to a schema in any of these subjects."""
+        document = self.document_by_id(schema_id)
+        return tuple(sorted({rule for subject in subjects for rule in self._rules(subject, document)}))
 
     def versions(self, subject: str) -> list[int]:
         return [

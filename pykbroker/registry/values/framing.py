@@ -16,6 +16,7 @@ from uuid import UUID
 
 MAGIC_ID, MAGIC_GUID = 0, 1
 HEADERS = {"key": "__key_schema_id", "value": "__value_schema_id"}
+ID_PREFIX_BYTES = 5
 MAX_INDEXES = 100
 MAX_VARINT_BYTES = 10
 TRUNCATED = "the data is truncated or damaged"
@@ -36,8 +37,8 @@ def parse_frame(part: str, data: bytes, headers: Headers) -> Frame | None:
     for header, value in headers:
         if header == HEADERS[part] and value and value[0] == MAGIC_GUID and len(value) >= 17:
             return Frame(str(UUID(bytes=value[1:17])), data, value[17:])
-    if len(data) >= 5 and data[0] == MAGIC_ID:
-        return Frame(int.from_bytes(data[1:5]), data[5:])
+    if len(data) >= ID_PREFIX_BYTES and data[0] == MAGIC_ID:
+        return Frame(int.from_bytes(data[1:ID_PREFIX_BYTES]), data[ID_PREFIX_BYTES:])
     if len(data) >= 17 and data[0] == MAGIC_GUID:
         return Frame(str(UUID(bytes=data[1:17])), data[17:])
     return None

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from google.protobuf import (
     any_pb2,
@@ -65,20 +65,30 @@ class AnyTypes:
         return getattr(self._pool, name)
 
 
-def decode_message(schema: ProtobufSchema, frame: Frame, keep_field_names: bool) -> Json:
+class DecodedMessage(NamedTuple):
+    """A message as JSON, the indexes of its type, and its bytes without those indexes."""
+
+    value: Json
+    indexes: list[int]
+    data: bytes
+
+
+def decode_message(schema: ProtobufSchema, frame: Frame, keep_field_names: bool) -> DecodedMessage:
     """Decode a message. Without `keep_field_names`, fields get JSON names such as fieldName.
 
     Raises:
         ValueError: The data is not a valid message of the schema.
     """
+
+    def decode(indexes: list[int], data: bytes) -> DecodedMessage:
+        return DecodedMessage(message_to_json(schema, indexes, data, keep_field_names), indexes, data)
+
     try:
         indexes, rest = read_indexes(frame.data if frame.indexes is None else frame.indexes)
-        return message_to_json(
-            schema, indexes, rest if frame.indexes is None else frame.data, keep_field_names
-        )
+        return decode(indexes, rest if frame.indexes is None else frame.data)
     except ValueError as error:
         with suppress(ValueError):  # the KafkaJS client omits the message indexes
-            return message_to_json(schema, [0], frame.data, keep_field_names)
+            return decode([0], frame.data)
         raise error
 
 

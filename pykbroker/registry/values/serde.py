@@ -19,8 +19,15 @@ from pykbroker.registry.values.exact_json import (
     parse_typed,
     to_json,
 )
-from pykbroker.registry.values.framing import Frame, Headers, parse_frame, with_schema_id
-from pykbroker.registry.values.write_rules import reject_rules
+from pykbroker.registry.values.framing import (
+    ID_PREFIX_BYTES,
+    Frame,
+    Headers,
+    parse_frame,
+    read_indexes,
+    with_schema_id,
+)
+from pykbroker.registry.values.write_rules import WriteRule, reject_rules
 from wire.records.json_lines import to_json_value
 
 if TYPE_CHECKING:
@@ -75,7 +82,7 @@ def decode(schema: Schema, frame: Frame, *, avro_json: bool = False, keep_field_
         return parse_stored(frame.data)
     from pykbroker.registry.values.protobuf_data import decode_message  # noqa: PLC0415
 
-    return decode_message(cast("ProtobufSchema", schema), frame, keep_field_names)
+    return decode_message(cast("ProtobufSchema", schema), frame, keep_field_names).value
 
 
 class Serializer(NamedTuple):
@@ -125,6 +132,48 @@ class Serializer(NamedTuple):
         from pykbroker.registry.values.protobuf_data import encode_message  # noqa: PLC0415
 
         return encode_message(cast("ProtobufSchema", schema), value, self.message_type, name)
+
+
+class Payload(NamedTuple):
+    """The end of a key or a value that follows all of its framing. `message_type` is the full name of a Protobuf message."""
+
+    schema: Schema
+    data: bytes
+    message_type: str | None = None
+
+
+def find_payload(source: RegistryClient, part: str, data: bytes, headers: Headers) -> Payload:
+    """Raise ValueError if the data names no known schema, or is not a valid Protobuf message of it."""
+    frame = parse_frame(part, data, headers)
+    if frame is None:
+        raise ValueError(f"the {part} names no schema")
+    schema = source.by_id(frame.schema_id)
+    if schema.type != "PROTOBUF":
+        return Payload(schema, frame.data)
+    from pykbroker.registry.values.protobuf_data import decode_message, new_message  # noqa: PLC0415
+
+    protobuf_schema = cast("ProtobufSchema", schema)
+    message = decode_message(protobuf_schema, frame, keep_field_names=True)
+    return Payload(schema, message.data, new_message(protobuf_schema, message.indexes).DESCRIPTOR.full_name)
+
+
+def reserialize(
+    source: RegistryClient, part: str, data: bytes, headers: Headers, text: str, rules: tuple[WriteRule, ...]
+) -> bytes:
+    """Return a key or a value with other content, but with the same schema, message type and framing.
+
+    Raises:
+        ValueError: As for `find_payload` and `Serializer.serialize`.
+    """
+    old = find_payload(source, part, data, headers)
+    framing = data[: len(data) - len(old.data)]
+
+    # The original's framing replaces the ID and the message indexes that the serializer writes.
+    serializer = Serializer(lambda: RegisteredSchema(0, old.schema, rules), part, old.message_type)
+    payload = serializer.serialize(text)[ID_PREFIX_BYTES:]
+    if old.message_type is not None:
+        _, payload = read_indexes(payload)
+    return framing + payload
 
 
 def validate_json(schema: JsonSchema, value: Json, name: str) -> None:

@@ -28,7 +28,7 @@ from pykbroker.registry.values.protobuf_data import new_message
 from pykbroker.testing import Broker
 from tests.support.chromium import PATH, Page
 from tests.support.cli.fixtures import Run
-from tests.support.json_http import call_api, request_json
+from tests.support.json_http import apply_api, call_api, request_json
 from tests.support.waiting import DEADLINE_S
 
 ORDER: dict[str, Any] = {"id": 7, "note": None, "lines": [{"name": "a book", "count": 2}]}
@@ -298,7 +298,7 @@ def test_web_console_shows_and_writes_decoded_records(
     broker.create_topic("orders")
     client.register_schema("orders-value", StockSchema(AVRO, "AVRO"))
     request = {"schema": json.dumps(ORDER)}
-    assert call_api(console, "/api/produce", {"topic": "orders", "value": request})[0] == 200
+    assert apply_api(console, "/api/produce", {"topic": "orders", "value": request})[0] == 200
     _, found = call_api(console, "/api/records?topic=orders")
     assert json.loads(found["rows"][0]["value"]["decoded"]["text"]) == ORDER
     status, rejected = call_api(console, "/api/produce", {"topic": "orders", "value": {"schema": "{}"}})

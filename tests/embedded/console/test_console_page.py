@@ -201,7 +201,7 @@ def test_keyboard_browsing_markup_escaping_and_topic_deletion(module_page: Page,
     page = module_page
     broker.create_topic("orders", 2)
     broker.produce("orders", '{"id": 12345678901234567890, "paid": true}', timestamp_ms=1000)
-    broker.produce("orders", MARKUP, key=MARKUP, headers=[(MARKUP, MARKUP)], timestamp_ms=2000)
+    broker.produce("orders", MARKUP, key=MARKUP, partition=0, headers=[(MARKUP, MARKUP)], timestamp_ms=2000)
     broker.produce("orders", None, partition=1, timestamp_ms=3000)
     commit_as(broker, MARKUP, 0)
     with ClientPool(broker.bootstrap_servers) as clients:

@@ -11,7 +11,7 @@ from uuid import UUID
 
 import pytest
 
-from pykbroker.console import client_pool, download, records, topic_scan
+from pykbroker.console import client_pool, download, topic_scan
 from pykbroker.console.client_pool import ClientPool
 from pykbroker.console.listener import ConsoleListener
 from pykbroker.console.routes import GET_ROUTES, ConsoleApi
@@ -20,8 +20,10 @@ from pykbroker.registry.values.serde import Serializer
 from pykbroker.testing import Broker
 from pykbroker.web.web_server import HttpError
 from tests.support.chromium import PATH, Page
+from tests.support.cli.backups import transactional_producer
 from tests.support.cli.fixtures import Run
-from tests.support.waiting import eventually
+from tests.support.console_page import click, enter, wait_for_text, wait_for_texts
+from tests.support.waiting import DEADLINE_S, eventually
 
 MARKUP = "<img src=x onerror=document.title='owned'>"
 LONG = 2**53 + 1  # JavaScript rounds this to 2**53.
@@ -83,30 +85,6 @@ def orders(broker: Broker) -> None:
 def show(page: Page, query: str = "") -> None:
     page.run(f"location.hash = '#/topics/t?{query}'")
     page.wait("document.querySelector('.download')")
-
-
-def texts(selector: str) -> str:
-    return f"[...document.querySelectorAll({selector!r})].map((each) => each.textContent)"
-
-
-def wait_for_texts(page: Page, selector: str, *expected: str) -> None:
-    page.wait(f"JSON.stringify({texts(selector)}) === JSON.stringify({json.dumps(expected)})")
-
-
-def wait_for_text(page: Page, selector: str, text: str) -> None:
-    page.wait(f"{texts(selector)}.join().includes({text!r})")
-
-
-def enter(page: Page, selector: str, text: str) -> None:
-    page.run(f"document.querySelector({selector!r}).select()")
-    page.type(text)
-    page.press("Enter", "\r")
-
-
-def click(page: Page, title: str) -> None:
-    button = f"[...document.querySelectorAll('button')].find((each) => each.innerText === {title!r})"
-    page.wait(button)
-    page.run(f"{button}.click()")
 
 
 def saved_records(page: Page, file: Path) -> list[Any]:
@@ -245,9 +223,9 @@ def test_interrupted_download_saves_a_partial_file(
 def test_download_reports_what_it_could_not_read(
     page: Page, broker: Broker, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(records, "MAX_PARTITIONS", 1)
+    monkeypatch.setattr(topic_scan, "MAX_PARTITIONS", 1)
     broker.create_topic("t", 2)
-    broker.produce("t", "left out", partition=1)
+    broker.produce("t", "in the second round", partition=1)
     broker.produce("t", "x" * 200_000)
     broker.produce("t", b"\0\0\0\0\x63\xff")
     show(page, "order=oldest")
@@ -255,8 +233,9 @@ def test_download_reports_what_it_could_not_read(
     monkeypatch.setattr(client_pool, "CONNECTION_OPTIONS", options)
     monkeypatch.setattr(ClientPool, "read", ClientPool.run_once)  # Idle clients have the former options.
     click(page, "Download")
-    assert [line["offset"] for line in saved_records(page, tmp_path / "t-partial.jsonl")] == [1]
-    for text in ("offset 0: too large", "1 more partition", "1 record could not be decoded"):
+    lines = saved_records(page, tmp_path / "t-partial.jsonl")
+    assert [(line["partition"], line["offset"]) for line in lines] == [(0, 1), (1, 0)]
+    for text in ("offset 0: too large", "1 record could not be decoded"):
         wait_for_text(page, "dialog", text)
 
 
@@ -302,6 +281,19 @@ def test_another_tab_has_the_token(page: Page, broker: Broker) -> None:
 
 def test_read_only_label_names_the_option(page: Page) -> None:
     wait_for_text(page, "#cluster", "--write")
+
+
+def test_download_is_partial_while_a_transaction_is_open(page: Page, broker: Broker, tmp_path: Path) -> None:
+    broker.produce("t", "a")
+    producer = transactional_producer(broker, "open")
+    producer.begin_transaction()
+    producer.produce("t", "open")
+    assert producer.flush(DEADLINE_S) == 0
+    show(page)
+    click(page, "Download")
+    assert [line["value"] for line in saved_records(page, tmp_path / "t-partial.jsonl")] == ["a"]
+    wait_for_text(page, "dialog", "An open transaction hides the latest records of 1 partition")
+    producer.abort_transaction(DEADLINE_S)
 
 
 def test_download_without_matches_saves_no_file(page: Page, broker: Broker) -> None:

@@ -8,7 +8,7 @@ import pytest
 
 from pykbroker.client.cluster import Cluster
 from pykbroker.client.retention_changes import effective_retention
-from pykbroker.console.changes import change_setting
+from pykbroker.console.changes import plan_setting_change
 from pykbroker.console.params import Params
 
 DAY_MS = 86_400_000
@@ -82,8 +82,8 @@ def test_failed_check_needs_confirmation(run, broker, archive):
 def test_console_gives_the_same_warning(run, broker, archive):
     preview = run("topic", "alter", "archive", "--unset", "retention.ms", "--dry-run").out
     with Cluster.bootstrap(broker.bootstrap_servers, None) as cluster:
-        result = change_setting(cluster, Params({"topic": "archive", "setting": "retention.ms"}))
-    assert result["warning"] == preview.splitlines()[0]
+        change = plan_setting_change(cluster, Params({"topic": "archive", "setting": "retention.ms"}))
+    assert change.preview["warning"] == preview.splitlines()[0]
 
 
 def test_milliseconds_win_over_hours_from_any_source():

@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 import threading
 from collections.abc import Sequence
-from http.client import HTTPConnection
 from pathlib import Path
 from typing import Any
 
@@ -17,7 +16,7 @@ from pykbroker.client.cluster import Cluster
 from pykbroker.client.errors import CommandError
 from pykbroker.client.group_offsets import PartitionLag
 from pykbroker.client.group_requests import Group
-from pykbroker.console import client_pool, groups, records
+from pykbroker.console import client_pool, groups, opened_record, topic_scan
 from pykbroker.console.chunk_reader import RecordChunk
 from pykbroker.console.client_pool import ClientPool
 from pykbroker.console.lag_history import MAX_GAP_MS, MAX_POINTS, Point, add_point
@@ -28,8 +27,9 @@ from pykbroker.console.topic_scan import PartitionScan, TopicScan
 from pykbroker.machine.clock import SystemClock
 from pykbroker.testing import Broker
 from pykbroker.testing.control_port.broker_pool import BrokerPool
+from pykbroker.testing.control_port.dev import ConsoleAccess
 from tests.support.cli.fixtures import Run
-from tests.support.json_http import call_api
+from tests.support.json_http import apply_api, call_api, request_json
 from tests.support.waiting import DEADLINE_S
 from wire.records.record import Record
 
@@ -64,13 +64,14 @@ def test_records_of_all_partitions_are_ordered_by_time(console: ConsoleListener,
 def test_most_recently_written_partitions_are_shown_when_there_are_too_many(
     console: ConsoleListener, broker: Broker, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(records, "MAX_PARTITIONS", 1)
+    monkeypatch.setattr(topic_scan, "MAX_PARTITIONS", 1)
     broker.create_topic("wide", 3)
     for number, time in enumerate((2000, 3000, 1000)):
         broker.produce("wide", "a", "b", partition=number, timestamp_ms=time)
     _, found = call_api(console, "/api/records?topic=wide&limit=1")
-    assert (positions(found), found["omitted_partitions"]) == ([(1, 1)], 2)
-    assert positions(call_api(console, f"/api/records?topic=wide&cursor={found['cursor']}")[1]) == [(1, 0)]
+    assert (positions(found), found["waiting_partitions"]) == ([(1, 1)], 2)
+    _, rest = call_api(console, f"/api/records?topic=wide&cursor={found['cursor']}")
+    assert positions(rest) == [(1, 0), (0, 1), (0, 0), (2, 1), (2, 0)]
 
 
 def test_search_finds_records_by_their_text(console: ConsoleListener, broker: Broker) -> None:
@@ -108,7 +109,7 @@ def test_large_record_is_truncated(broker: Broker, monkeypatch: pytest.MonkeyPat
         assert len(json.dumps(found)) < 5000
         status, one = call_api(console, "/api/record?topic=large&partition=0&offset=2")
         assert (status, one["value"]["size"]) == (200, 800_000)
-        assert len(one["value"]["text"]) == records.MAX_VALUE_BYTES // 2
+        assert len(one["value"]["text"]) == opened_record.MAX_VALUE_BYTES // 2
         assert call_api(console, "/api/record?topic=large&partition=0&offset=1")[0] == 404
 
 
@@ -141,21 +142,21 @@ def test_damaged_record_does_not_hide_the_others(newest_first: bool) -> None:
 
 def test_write_routes_change_topics_records_and_groups(console: ConsoleListener, broker: Broker) -> None:
     made = {"name": "new", "partitions": 2, "settings": [["retention.ms", "1000"]]}
-    assert call_api(console, "/api/create-topic", made)[0] == 200
+    assert apply_api(console, "/api/create-topic", made)[0] == 200
     assert broker.topics["new"].config == {"retention.ms": "1000"}
     record = {"topic": "new", "partition": 1, "key": "k", "value": "v", "headers": [["a", "b"]]}
-    assert call_api(console, "/api/produce", record) == (200, {"written": 1})
+    assert apply_api(console, "/api/produce", record)[0] == 200
     assert [each.value for each in broker.records("new")] == [b"v"]
-    status, result = call_api(console, "/api/produce", record | {"partition": 7})
+    status, result = apply_api(console, "/api/produce", record | {"partition": 7})
     assert (status, result["error"]) == (409, "topic new has no partition 7; it has [0, 1]")
     reset = {"name": "readers", "to": "latest", "topic": "new"}
     plan = [
         {"topic": "new", "partition": 0, "committed": None, "new": 0},
         {"topic": "new", "partition": 1, "committed": None, "new": 1},
     ]
-    assert call_api(console, "/api/reset-group", reset) == (200, plan)
+    assert call_api(console, "/api/reset-group", reset)[1]["rows"] == plan
     assert call_api(console, "/api/groups")[1]["rows"] == []
-    assert call_api(console, "/api/reset-group", reset | {"execute": 1})[0] == 200
+    assert apply_api(console, "/api/reset-group", reset)[0] == 200
     assert call_api(console, "/api/groups")[1]["rows"][0] == {
         "name": "readers",
         "state": "Empty",
@@ -168,7 +169,7 @@ def test_write_routes_change_topics_records_and_groups(console: ConsoleListener,
     broker.create_topic("unread")
     assert call_api(console, "/api/readers?name=unread")[1]["rows"] == []
     broker.delete_topic("unread")
-    assert call_api(console, "/api/delete-topic", {"name": "new"})[0] == 200
+    assert apply_api(console, "/api/delete-topic", {"name": "new"})[0] == 200
     assert broker.topics == {}
 
 
@@ -180,11 +181,8 @@ def test_resent_record_is_identical(console: ConsoleListener, broker: Broker) ->
     headers = [("a", b"\xff\r"), ("a", None), ("b\udcff", "x" * 3000)]
     broker.produce("t", b"\x00\xff" * 300_000, key="a\r\nb\r", headers=headers, timestamp_ms=1000)
     broker.create_topic("other")
-    assert call_api(console, "/api/produce", ORIGINAL | {"topic": "t"}) == (200, {"written": 1})
-    assert call_api(console, "/api/produce", ORIGINAL | {"topic": "other", "partition": 0}) == (
-        200,
-        {"written": 1},
-    )
+    assert apply_api(console, "/api/produce", ORIGINAL | {"topic": "t"})[0] == 200
+    assert apply_api(console, "/api/produce", ORIGINAL | {"topic": "other", "partition": 0})[0] == 200
     first, again, moved = broker.records("t") + broker.records("other")
     for each in again, moved:
         assert (each.key, each.value, each.headers) == (first.key, first.value, first.headers)
@@ -198,7 +196,7 @@ def test_resent_record_can_have_edited_parts(console: ConsoleListener, broker: B
         {"key": None},
         {"headers": [["c", {"hex": "ff"}], ["d", None]]},
     ):
-        assert call_api(console, "/api/produce", ORIGINAL | {"topic": "t"} | part)[0] == 200
+        assert apply_api(console, "/api/produce", ORIGINAL | {"topic": "t"} | part)[0] == 200
     written = [(each.key, each.value, list(each.headers)) for each in broker.records("t")]
     assert written[1:] == [
         (b"k", b"\x00\xfe", [("a", b"b")]),
@@ -223,7 +221,7 @@ def test_resent_record_can_have_edited_parts(console: ConsoleListener, broker: B
 )
 def test_invalid_record_is_rejected(console: ConsoleListener, broker: Broker, wrong: dict[str, Any]) -> None:
     broker.create_topic("t")
-    assert call_api(console, "/api/produce", {"topic": "t"} | wrong)[0] == 400
+    assert apply_api(console, "/api/produce", {"topic": "t"} | wrong)[0] == 400
     assert broker.records("t") == []
 
 
@@ -232,20 +230,20 @@ def test_config_change_is_validated_before_it_is_executed(console: ConsoleListen
     new = {"topic": "t", "setting": "cleanup.policy", "value": "compact"}
     assert call_api(console, "/api/change-setting", new)[0] == 200  # Validation only.
     assert broker.topics["t"].config == {"retention.ms": "1000"}
-    assert call_api(console, "/api/change-setting", new | {"execute": 1})[0] == 200
-    gone = {"topic": "t", "setting": "retention.ms", "execute": 1}
-    assert call_api(console, "/api/change-setting", gone)[0] == 200
+    assert apply_api(console, "/api/change-setting", new)[0] == 200
+    gone = {"topic": "t", "setting": "retention.ms"}
+    assert apply_api(console, "/api/change-setting", gone)[0] == 200
     assert broker.topics["t"].config == {"cleanup.policy": "compact"}
     status, result = call_api(console, "/api/change-setting", new | {"value": "shred"})
     assert (status, "shred" in result["error"]) == (409, True)
     (own,) = (row for row in call_api(console, "/api/settings?name=t")[1] if row["own"])
-    assert (own["value"], own["otherwise"], "compact" in own["doc"]) == ("compact", "delete", True)
+    assert (own["value"], "compact" in own["doc"]) == ("compact", True)
 
 
 def test_lag_history_is_recorded(console: ConsoleListener, broker: Broker) -> None:
     broker.produce("t", "a", "b")
-    reset = {"name": "readers", "to": "earliest", "topic": "t", "execute": 1}
-    assert call_api(console, "/api/reset-group", reset)[0] == 200
+    reset = {"name": "readers", "to": "earliest", "topic": "t"}
+    assert apply_api(console, "/api/reset-group", reset)[0] == 200
     assert call_api(console, "/api/lags") == (200, {})
     assert [lag for _, lag in call_api(console, "/api/group?name=readers")[1]["lags"]] == [2, 2]
 
@@ -256,10 +254,7 @@ def test_unauthorized_group_does_not_hide_the_others(
     broker.produce("t", "a")
     for name in "abcde":
         assert (
-            call_api(
-                console, "/api/reset-group", {"name": name, "to": "earliest", "topic": "t", "execute": 1}
-            )[0]
-            == 200
+            apply_api(console, "/api/reset-group", {"name": name, "to": "earliest", "topic": "t"})[0] == 200
         )
 
     def progress_of(cluster: Cluster, groups: Sequence[Group]) -> dict[str, list[PartitionLag]]:
@@ -384,7 +379,7 @@ REFUSED = [
     ("change-setting", {"topic": "orders", "setting": "retention.ms", "value": "1"}),
     ("delete-topic", {"name": "orders"}),
     ("create-topic", {"name": "new"}),
-    ("reset-group", {"name": "g", "to": "latest", "topic": "orders", "execute": 1}),
+    ("reset-group", {"name": "g", "to": "latest", "topic": "orders"}),
 ]
 
 
@@ -404,7 +399,7 @@ def test_unauthorized_operation_is_rejected_with_the_reason(run_plain: Run, tmp_
         clients = ClientPool(broker.bootstrap_servers, files["alice"])
         with clients, ConsoleListener(lambda: ConsoleApi(clients, None, may_write=True), 0) as console:
             assert call_api(console, "/api/topics")[1]["rows"][0]["name"] == "orders"
-            api = [call_api(console, f"/api/{path}", body) for path, body in REFUSED]
+            api = [apply_api(console, f"/api/{path}", body) for path, body in REFUSED]
         assert [(status, result["kind"]) for status, result in api] == [(409, "refused")] * len(REFUSED)
         assert ["not authorized" in result["error"] for _, result in api] == [True] * len(REFUSED), api
 
@@ -427,11 +422,9 @@ def test_additional_test_broker_has_its_own_console_path(broker: Broker) -> None
 
 
 def test_dev_console_allows_writes(broker: Broker) -> None:
-    url = open_console("0", broker, None)
-    connection = HTTPConnection(url.partition("://")[2], timeout=DEADLINE_S)
-    connection.request("POST", "/api/create-topic", '{"name": "t"}', {"Content-Type": "application/json"})
-    assert connection.getresponse().status == 200
-    connection.close()
+    url = open_console("0", broker, None, ConsoleAccess(broker.bootstrap_servers, dict, lambda: None))
+    _, preview = request_json(url, "POST", "/api/create-topic", '{"name": "t"}', {})
+    assert request_json(url, "POST", "/api/apply", json.dumps({"change": preview["change"]}), {})[0] == 200
     assert list(broker.topics) == ["t"]
 
 

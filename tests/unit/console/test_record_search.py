@@ -12,12 +12,14 @@ import pytest
 from pykbroker.client.cluster import Cluster
 from pykbroker.client.group_offsets import commit
 from pykbroker.console import download, field_filter, records, topic_scan
-from pykbroker.console.client_pool import ClientPool
+from pykbroker.console.client_pool import ClientPool, MonitoredCluster
 from pykbroker.console.routes import ConsoleApi
 from pykbroker.registry.values.client import RegistryClient, schema_document
 from pykbroker.registry.values.serde import Serializer
 from pykbroker.testing import Broker
 from pykbroker.web.web_server import HttpError
+from tests.support.cli.backups import transactional_producer
+from tests.support.waiting import DEADLINE_S
 from wire.records.json_lines import record_from_json
 
 LONG = 2**53 + 1  # JavaScript rounds this to 2**53.
@@ -184,6 +186,44 @@ def test_field_filter_compares_exactly(
     assert [each for each in accepted + rejected if offsets(api, field=field, equals=each)] == accepted
 
 
+def test_field_filter_compares_a_decimal_as_a_number(
+    api: ConsoleApi, broker: Broker, registry: RegistryClient
+) -> None:
+    decimal = {"type": "bytes", "logicalType": "decimal", "precision": 6, "scale": 2}
+    fields = [{"name": "price", "type": ["null", decimal]}, {"name": "label", "type": "string"}]
+    text = json.dumps({"type": "record", "name": "Item", "fields": fields})
+    schema = registry.register("t-value", schema_document("AVRO", text))
+    broker.produce("t", Serializer(lambda: schema).serialize('{"price": 12.5, "label": "12.50"}'))
+    candidates = ["12.5", "12.50", "12.500", '"12.50"', '"12.5"', "12"]
+    assert [each for each in candidates if offsets(api, field="price", equals=each)] == candidates[:4]
+    assert offsets(api, field="label", equals="12.5") == []
+
+
+@pytest.mark.parametrize("order", ["newest", "oldest"])
+def test_download_has_only_committed_records(
+    api: ConsoleApi, broker: Broker, monkeypatch: pytest.MonkeyPatch, order: str
+) -> None:
+    monkeypatch.setattr(topic_scan, "MAX_CHUNK_OFFSETS", 2)  # Reads begin inside the aborted transaction.
+    broker.create_topic("t")
+    producer = transactional_producer(broker, "payments")
+    for values, finish in (
+        (["first"], producer.commit_transaction),
+        (["aborted"] * 100, producer.abort_transaction),
+        (["second"], producer.commit_transaction),
+        (["open"], None),
+    ):
+        producer.begin_transaction()
+        for value in values:
+            producer.produce("t", value)
+        assert producer.flush(DEADLINE_S) == 0
+        if finish:
+            finish(DEADLINE_S)
+    piece = get(api, "record-lines", order=order)
+    assert sorted(json.loads(line)["value"] for line in piece["lines"]) == ["first", "second"]
+    assert (piece["unstable_partitions"], piece["unreadable"], piece["cursor"]) == (1, [], None)
+    producer.abort_transaction(DEADLINE_S)
+
+
 def test_field_filter_finds_tombstones(api: ConsoleApi, broker: Broker) -> None:
     broker.produce("t", "a", None, "")
     assert offsets(api, field="value", equals="null") == [1]
@@ -270,6 +310,15 @@ def test_offline_partition_is_reported(
     monkeypatch.setattr(records, "require_topics", without_last_leader)
     assert get(api, search="a")["offline_partitions"] == 1
     assert get(api, search="a", partition=0)["offline_partitions"] == 0
+
+
+def test_partition_of_an_unresponsive_leader_is_reported(
+    api: ConsoleApi, broker: Broker, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    broker.produce("t", "a")
+    monkeypatch.setattr(MonitoredCluster, "skips", lambda self, node: True)
+    piece = get(api, "record-lines")
+    assert (piece["lines"], piece["offline_partitions"]) == ([], 1)
 
 
 def test_lines_restore_the_records_exactly(api: ConsoleApi, broker: Broker, registry: RegistryClient) -> None:

@@ -60,6 +60,38 @@ def test_pages_have_each_match_once(
     assert (len(pages) == 1) == (limit == "memory")
 
 
+@pytest.mark.parametrize("order", ["newest", "oldest"])
+@pytest.mark.parametrize("limit", [1, 3, 200])
+def test_all_partitions_of_a_wide_topic_are_searched(
+    console: ConsoleListener, broker: Broker, monkeypatch: pytest.MonkeyPatch, order: str, limit: int
+) -> None:
+    monkeypatch.setattr(topic_scan, "MAX_PARTITIONS", 2)
+    broker.create_topic("t", 8)
+    filled = [0, 1, 2, 4, 5, 6, 7]
+    for number in filled:
+        broker.produce("t", '{"id": 1}', '{"id": 2}', '{"id": 1}', partition=number)
+    pages = read_pages(console, topic="t", field="id", equals="1", order=order, limit=limit)
+    found = [(row["partition"], row["offset"]) for page in pages for row in page["rows"]]
+    assert sorted(found) == [(number, offset) for number in filled for offset in (0, 2)]
+    assert pages[-1]["waiting_partitions"] == 0
+
+
+@pytest.mark.parametrize("cursor", ["0:1", "0:1/", "0/1", "0:1:2/1", "-1:0/0", "/x"])
+def test_invalid_cursor_is_rejected(console: ConsoleListener, broker: Broker, cursor: str) -> None:
+    broker.create_topic("t")
+    assert call_api(console, f"/api/records?topic=t&cursor={cursor}")[0] == 400
+
+
+@pytest.mark.parametrize(("order", "offsets"), [("newest", [2, 1, 0]), ("oldest", [1, 2, 3])])
+def test_start_time_includes_its_whole_second(
+    console: ConsoleListener, broker: Broker, order: str, offsets: list[int]
+) -> None:
+    for timestamp_ms in (4999, 5000, 5999, 6000):
+        broker.produce("t", "a", timestamp_ms=timestamp_ms)
+    (page,) = read_pages(console, topic="t", time_ms=5000, order=order)
+    assert [row["offset"] for row in page["rows"]] == offsets
+
+
 @pytest.mark.parametrize(("is_forward", "kept"), [(True, [0, 1, 2]), (False, [98, 99])])
 def test_chunk_keeps_few_records_of_a_highly_compressed_batch(is_forward: bool, kept: list[int]) -> None:
     batch = build_batch([Record(0, 0, None, bytes(10_000))] * 100, codec=Codec.GZIP)

@@ -1,0 +1,76 @@
+"""Changes that have been previewed, and wait for the user's confirmation.
+
+A write takes two requests. The first validates the input and builds the whole change, such as a record's bytes or a group's
+new offsets, and returns a preview with an ID. The second has only that ID. So the console applies exactly what it has shown,
+although a schema, the end of a partition or the time may have changed since, and it applies it at most once.
+"""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Callable, Mapping, Sequence
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from pykbroker.client.cluster import Cluster
+from pykbroker.client.errors import CommandError
+from pykbroker.client.topic_lookup import require_topics
+from pykbroker.console.params import Params
+from pykbroker.machine.clock import SystemClock
+
+if TYPE_CHECKING:
+    from wire.messages.metadata import MetadataResponseTopic
+
+MAX_PENDING = 16  # Each can hold a record.
+ID_BYTES = 16
+
+
+class Change(NamedTuple):
+    """A validated change that has not been applied.
+
+    Attributes:
+        preview: The JSON that describes it.
+        apply: Sends it to the cluster.
+        topics: The topics that it was built for. It does not apply to a later topic with the same name.
+    """
+
+    preview: Mapping[str, Any]
+    apply: Callable[[Cluster], object]
+    topics: Sequence[MetadataResponseTopic] = ()
+
+
+pending: dict[str, Change] = {}
+"""By ID, oldest first."""
+pending_lock = threading.Lock()
+
+
+def previewed(build: Callable[[Cluster, Params], Change]) -> Callable[[Cluster, Params], Any]:
+    """Return an API handler that builds a change, and responds with its preview and its ID in `change`."""
+
+    def handle(cluster: Cluster, params: Params) -> Any:
+        change = build(cluster, params)
+        change_id = SystemClock().random_bytes(ID_BYTES).hex()
+        with pending_lock:
+            pending[change_id] = change
+            if len(pending) > MAX_PENDING:
+                del pending[next(iter(pending))]
+        return {**change.preview, "change": change_id}
+
+    return handle
+
+
+def apply_change(cluster: Cluster, params: Params) -> Any:
+    """Apply the previewed change with the ID `change`."""
+    with pending_lock:
+        change = pending.pop(params.text("change"), None)
+    if change is None:
+        raise CommandError("this preview has been used or has expired; preview the change again")
+
+    for topic in change.topics:
+        (current,) = require_topics(cluster, [topic.name or ""])
+        if bytes(current.topic_id) != bytes(topic.topic_id):
+            raise CommandError(
+                f"topic {topic.name} has been recreated since the preview; nothing was changed"
+            )
+
+    change.apply(cluster)
+    return {}
