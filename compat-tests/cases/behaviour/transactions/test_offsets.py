@@ -264,7 +264,10 @@ def test_an_empty_group_id(kafka: Kafka) -> None:
     topic, producer = kafka.topic(), transactional(kafka)
     kafka.wait_coordinator("")
     producer.add_offsets("")
-    assert producer.commit_offset("", topic, 5) == ErrorCode.INVALID_GROUP_ID
+    code = producer.commit_offset("", topic, 5)
+    # All checks share this group, and a broker that has accepted the offset would report its offsets as unstable.
+    producer.end(False)
+    assert code == ErrorCode.INVALID_GROUP_ID
 
 
 @case(
