@@ -48,7 +48,7 @@ def fill_orders(broker: Broker) -> None:
     """Write unusual, compressed and aborted records to two of the three partitions of `orders`."""
     broker.create_topic("orders", 3)
     for _, timestamp, key, value, headers in UNUSUAL_RECORDS:
-        broker.produce("orders", value, key=key, headers=headers, timestamp_ms=timestamp)
+        broker.produce("orders", value, key=key, headers=headers, partition=0, timestamp_ms=timestamp)
     settings = {"transactional.id": "shop", "compression.type": "zstd", "log_level": 0}
     producer = Producer(broker.client_settings() | settings)
     producer.init_transactions(DEADLINE_S)

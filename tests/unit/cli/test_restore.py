@@ -51,7 +51,9 @@ AUTHORIZER = {
 )
 def test_records_and_settings_are_unchanged(site, config):
     site.old.create_topic("orders", 3, config)
-    site.old.produce("orders", "a", None, key="k", headers=[("h", b"\xff"), ("h", None)], timestamp_ms=OLD_MS)
+    site.old.produce(
+        "orders", "a", None, key="k", headers=[("h", b"\xff"), ("h", None)], partition=0, timestamp_ms=OLD_MS
+    )
     site.old.produce("orders", b"", key=b"", partition=2)
     site.backup()
     site.new.clock.advance(seconds=1)
