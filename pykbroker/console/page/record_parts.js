@@ -80,7 +80,8 @@ function schemaLine({ id, versions, message_type: messageType }) {
 }
 
 function truncationNote(text, state, redraw) {
-  const showAll = async () => {
+  const showAll = async ({ target }) => {
+    target.closest("section").querySelector("pre, dl").focus(); // The button will disappear.
     try {
       state.record = await loadWhole(state);
       redraw();
@@ -111,7 +112,7 @@ function headersSection(state, redraw) {
   const note = omitted > 0 ? `${counted(omitted, "more header")}.` : "Showing only the start of large headers.";
   return section(
     "Headers",
-    h("dl", { class: "headers" }, rows),
+    h("dl", { class: "headers", tabindex: "-1" }, rows),
     !hasWholeHeaders(state.record) && truncationNote(note, state, redraw),
   );
 }

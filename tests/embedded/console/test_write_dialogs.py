@@ -257,6 +257,7 @@ def test_truncated_parts_are_copied_and_shown_whole(page, broker, monkeypatch):
     page.wait("window.copied === '0123456789'")
     click(page, "Show all")
     wait_for_texts(page, "pre, dd", "0123456789", "abcdefgh")
+    assert page.run("document.activeElement.innerText") == "0123456789"
 
 
 def test_focus_continues_at_the_first_older_record(page, broker, monkeypatch):
