@@ -8,6 +8,7 @@ import {
   formatMessage,
   nameCell,
   nameHeading,
+  nothingVisible,
   pagination,
   property,
   propertyList,
@@ -16,7 +17,7 @@ import {
   textCell,
 } from "./components.js";
 import { h } from "./dom.js";
-import { count, counted } from "./format.js";
+import { age, count, counted } from "./format.js";
 import { lagChart } from "./lag.js";
 import { routeUrl } from "./router.js";
 import { topicHead } from "./topics.js";
@@ -28,25 +29,34 @@ export const groups = {
   title: () => "Groups",
   refreshMs: 5000,
   load: ({ values }, signal) => apiGet("groups", values, signal),
-  draw: ({ all, fitting, from, rows }) => [
+  draw: ({ all, fitting, from, rows, is_incomplete: isIncomplete, may_be_hidden: mayBeHidden }) => [
     h(
       "div",
       { class: "bar" },
       h("h1", null, "Groups ", h("small", null, count(all))),
       searchField("Search groups"),
     ),
+    isIncomplete && missingGroups(),
     rows.length
       ? table(
-          [["Name"], ["State"], ["Members", "number wide"], ["Topics", "wide"], ["Lag", "number"]],
+          [["Name"], ["State"], ["Members", "number wide"], ["Topics", "wide"], ["Lag", "number"], AGE_COLUMN],
           rows.map(groupRow),
         )
-      : empty(
-          all ? "No group matches the search." : "There are no groups yet.",
-          !all && "A consumer with a group.id creates one.",
-        ),
+      : !isIncomplete && noGroups(all, mayBeHidden),
     pagination(from, rows.length, fitting, GROUPS_PER_PAGE),
   ],
 };
+
+const AGE_COLUMN = ["Oldest unread", "number"];
+
+const missingGroups = () =>
+  h("p", { class: "warn" }, "Groups may be missing from this list, because a coordinator is unavailable.");
+
+function noGroups(all, mayBeHidden) {
+  if (all) return empty("No group matches the search.");
+  if (mayBeHidden) return nothingVisible("group");
+  return empty("There are no groups yet.", "A consumer with a group.id creates one.");
+}
 
 const groupRow = (row) =>
   h(
@@ -56,7 +66,8 @@ const groupRow = (row) =>
     cell("fit", state(row.state)),
     cell("number wide", count(row.members)),
     textCell("wide", (row.topics ?? []).join(", ")),
-    cell("number", row.trouble ? h("span", { class: "warn" }, "unknown") : lag(row.lag)),
+    cell("number", totalLag(row)),
+    cell("number", totalAge(row)),
   );
 
 const groupName = (row) =>
@@ -72,13 +83,14 @@ export const topicGroups = {
   head: topicHead,
   refreshMs: 5000,
   load: ({ path }, signal) => apiGet("readers", { name: path[1] }, signal),
-  draw: ({ rows, omitted }) => [
+  draw: ({ rows, omitted, is_incomplete: isIncomplete }) => [
+    isIncomplete && missingGroups(),
     rows.length
       ? table(
-          [["Name"], ["State"], ["Members", "number"], ["Lag in this topic", "number"]],
+          [["Name"], ["State"], ["Members", "number wide"], ["Lag in this topic", "number"], AGE_COLUMN],
           rows.map(topicGroupRow),
         )
-      : empty("No group consumes this topic."),
+      : !isIncomplete && empty("No group consumes this topic."),
     omitted > 0 && h("p", { class: "warn" }, `${counted(omitted, "more group")} not checked.`),
   ],
 };
@@ -89,11 +101,24 @@ const topicGroupRow = (row) =>
     { "data-key": row.name },
     groupName(row),
     cell("fit", state(row.state)),
-    cell("number", count(row.members)),
-    cell("number", lag(row.lag)),
+    cell("number wide", count(row.members)),
+    cell("number", totalLag(row)),
+    cell("number", totalAge(row)),
   );
 
 const lag = (number) => (number > 0 ? h("strong", null, count(number)) : count(number));
+
+const unknown = (reason) => h("span", { class: "warn", title: reason }, "unknown");
+
+function totalLag(row) {
+  const reason = row.trouble ?? row.unknown_because;
+  return reason && !Number.isFinite(row.lag) ? unknown(reason) : lag(row.lag);
+}
+
+function totalAge(row) {
+  const reason = row.trouble ?? row.unknown_because;
+  return reason ? unknown(reason) : age(row.age_seconds);
+}
 
 function state(name) {
   const kind = name === "Stable" ? "good" : /Rebalanc|Assign|Reconcil/i.test(name ?? "") ? "warn" : "quiet";
@@ -115,12 +140,14 @@ export const group = {
     ),
     propertyList(
       property("State", state(data.state)),
-      property("Lag", lag(data.lag)),
-      data.lag !== data.kafka_lag && property("Lag in Kafka’s tools", count(data.kafka_lag)),
+      property("Lag", totalLag(data)),
+      property("Oldest unread record", totalAge(data)),
+      data.lag !== null && data.lag !== data.kafka_lag && property("Lag in Kafka’s tools", count(data.kafka_lag)),
       property("Members", count(data.member_count)),
       data.assignor && property("Assignor", data.assignor),
       property("Coordinator", `broker ${data.coordinator}`),
     ),
+    data.unknown_because && h("p", { class: "warn" }, formatMessage(`unknown because ${data.unknown_because}`)),
     h("h2", null, "Lag over time"),
     lagChart(data.lags, values.minutes),
     h("h2", null, "Partitions"),
@@ -132,6 +159,7 @@ export const group = {
             ["Committed", "number wide"],
             ["End offset", "number wide"],
             ["Lag", "number"],
+            AGE_COLUMN,
             ["Consumer", "wide"],
           ],
           data.partitions.map(progressRow),
@@ -158,7 +186,8 @@ const progressRow = (row) =>
     cell("number", row.partition),
     cell("number wide", count(row.committed)),
     cell("number wide", count(row.end)),
-    cell("number", lag(row.lag)),
+    cell("number", row.lag === null ? unknown() : lag(row.lag)),
+    cell("number", row.age_seconds === null ? unknown() : age(row.age_seconds)),
     textCell("wide", row.consumer ?? h("span", { class: "quiet" }, "unassigned")),
   );
 

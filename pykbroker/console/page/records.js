@@ -1,7 +1,7 @@
 // The Records tab of a topic: a list that loads more on demand, and the details of each opened record.
 
 import { apiGet } from "./api.js";
-import { cell, empty, formatMessage, healthBadge, table } from "./components.js";
+import { cell, empty, formatMessage, healthBadge, isUnhealthy, table } from "./components.js";
 import { h } from "./dom.js";
 import { bytes, count, counted, time } from "./format.js";
 import { resendRecord } from "./produce.js";
@@ -35,7 +35,8 @@ export const records = {
   },
   draw(data, { path, values }, cluster) {
     const { topic, rows, query } = data;
-    const sizes = [counted(topic.partition_count, "partition"), counted(topic.records, "record")];
+    const sizes = [counted(topic.partition_count, "partition")];
+    if (topic.records !== null) sizes.push(counted(topic.records, "record"));
     if (topic.bytes !== null) sizes.push(bytes(topic.bytes));
     const isDated = rows.some((row) => time(row.timestamp).length > TIME_LENGTH);
     return [
@@ -43,7 +44,7 @@ export const records = {
         "p",
         { class: "quiet" },
         sizes.join(", "),
-        (topic.leaderless > 0 || topic.behind > 0) && [", ", healthBadge(topic)],
+        isUnhealthy(topic) && [", ", healthBadge(topic)],
       ),
       filters(topic, values),
       h(

@@ -96,6 +96,22 @@ def show(page, site, route, expected):
     return page.run("document.body.innerText")
 
 
+@pytest.fixture(scope="module")
+def cluster():
+    """Each broker leads one partition of `orders`, with one record that the group `readers` has not read."""
+    with Cluster(3, PATIENT | {"offsets.topic.num.partitions": 1, "log.retention.ms": -1}) as cluster:
+        cluster.create_topic("orders", 3)
+        for partition in range(3):
+            cluster.produce("orders", "a", partition=partition, timestamp_ms=OLD_MS)
+        commit_offsets(cluster, "readers", {0: 0, 1: 0, 2: 0})
+        yield cluster
+
+
+def other_than_coordinator(cluster):
+    coordinator = cluster.coordinator(group="readers")
+    return next((number, each) for number, each in enumerate(cluster.brokers) if each is not coordinator)
+
+
 def test_console_outlives_its_bootstrap_broker():
     with Cluster(3) as cluster, console_of(cluster.brokers[2].bootstrap_servers) as site:
         cluster.create_topic("orders")
@@ -103,6 +119,78 @@ def test_console_outlives_its_bootstrap_broker():
         cluster.brokers[2].stop()
         eventually_get(site, "topics", lambda topics: topics["rows"][0]["behind"] == 1)
         eventually(lambda: call_api(site, "/api/delete-topic", {"name": "orders", "execute": 1})[0] == 200)
+
+
+def test_hung_broker_is_reported_and_hides_nothing_of_the_others(cluster):
+    number, victim = other_than_coordinator(cluster)
+    is_elsewhere = [cluster.leader_id("orders", partition) != number for partition in range(3)]
+    with console_of(victim.bootstrap_servers) as site:
+        get(site, "cluster")
+        eventually_get(site, "group?name=readers", lambda group: group["lag"] == 3)
+        with hung(victim):
+            shown = eventually_get(site, "cluster", lambda shown: len(shown["unresponsive"]) == 1)
+            assert shown["unresponsive"] == [{"id": number, "address": victim.bootstrap_servers}]
+
+            brokers = eventually_get(
+                site, "brokers", lambda shown: sum(bool(row["disks"]) for row in shown["brokers"]) == 2
+            )
+            assert brokers["brokers"][number]["is_unresponsive"]
+            assert {"topic": "orders", "leaderless": 0, "behind": 0, "unconfirmed": 3} in brokers["troubled"]
+
+            topic = eventually_get(
+                site,
+                "topic?name=orders",
+                lambda shown: [row["end"] == 1 for row in shown["partitions"]] == is_elsewhere,
+            )
+            assert (topic["records"], topic["bytes"]) == (None, None)
+            eventually_get(
+                site,
+                "records?topic=orders",
+                lambda shown: (len(shown["rows"]), shown["offline_partitions"]) == (2, 1),
+            )
+
+            group = eventually_get(
+                site,
+                "group?name=readers",
+                lambda shown: [row["lag"] == 1 for row in shown["partitions"]] == is_elsewhere,
+            )
+            assert (group["lag"], group["kafka_lag"], group["age_seconds"]) == (None, None, None)
+            assert group["lags"][-1][1] is None
+        eventually_get(site, "group?name=readers", lambda group: group["lag"] == 3)
+
+
+def test_groups_of_a_hung_coordinator_are_reported_as_missing(cluster, page):
+    with console_of(cluster.bootstrap_servers) as site:
+        show(page, site, "#/groups", "readers")
+        with hung(cluster.coordinator(group="readers")):
+            page.press("r", "r")
+            assert "no groups" not in show(page, site, "#/groups", "Groups may be missing")
+            show(page, site, "#/groups/readers", "A broker does not respond")
+            assert "All replicas" not in show(page, site, "#/brokers", "Unconfirmed")
+            assert "in sync" not in show(page, site, "#/topics", "3 unconfirmed")
+            assert "does not respond" in page.run("document.getElementById('banner').innerText")
+            show(page, site, "#/topics/orders/partitions", "(no response)")
+
+
+def test_lag_and_its_chart_do_not_fall_with_an_offline_partition(page):
+    with (
+        Cluster(2, {"offsets.topic.num.partitions": 1}) as cluster,
+        console_of(cluster.bootstrap_servers) as site,
+    ):
+        cluster.create_topic("orders", 2, {"retention.ms": -1}, replication_factor=1)
+        for partition in range(2):
+            cluster.produce("orders", "a", partition=partition, timestamp_ms=OLD_MS)
+        commit_offsets(cluster, "readers", {0: 0, 1: 0})
+        assert eventually_get(site, "groups", lambda shown: shown["rows"])["rows"][0]["age_seconds"] > 86_400
+        show(page, site, "#/groups/readers", "Oldest unread record")
+        page.wait(r"/Lag\s+2\s+Oldest unread record\s+[\d,]+ d \d+ h/.test(document.body.innerText)")
+
+        other_than_coordinator(cluster)[1].stop()
+        page.press("r", "r")
+        page.wait(r"/Lag\s+unknown\s+Oldest unread record\s+unknown/.test(document.body.innerText)")
+        assert "has no available leader" in page.run("document.body.innerText")
+        assert {lag for _, lag in get(site, "group?name=readers")["lags"]} == {2, None}
+        assert get(site, "groups")["rows"][0]["lag"] is None
 
 
 class FakeClient:
@@ -185,6 +273,7 @@ def settings_of(broker, user):
 def test_user_without_permissions_is_not_told_that_all_is_well(page, secured):
     with console_of(secured.bootstrap_servers, settings_of(secured, "guest")) as site:
         assert "no topics yet" not in show(page, site, "#/topics", "No topic is visible")
+        assert "no groups yet" not in show(page, site, "#/groups", "No group is visible")
         assert "in sync" not in show(page, site, "#/brokers", "Unknown: no topic is visible")
 
 

@@ -164,6 +164,8 @@ def test_write_routes_change_topics_records_and_groups(console: ConsoleListener,
         "members": 0,
         "topics": ["new"],
         "lag": 0,
+        "age_seconds": 0,
+        "unknown_because": None,
     }
     assert [row["name"] for row in call_api(console, "/api/readers?name=new")[1]["rows"]] == ["readers"]
     broker.create_topic("unread")
@@ -257,10 +259,12 @@ def test_unauthorized_group_does_not_hide_the_others(
             apply_api(console, "/api/reset-group", {"name": name, "to": "earliest", "topic": "t"})[0] == 200
         )
 
-    def progress_of(cluster: Cluster, groups: Sequence[Group]) -> dict[str, list[PartitionLag]]:
+    def progress_of(
+        cluster: Cluster, groups: Sequence[Group], skip_errors: bool
+    ) -> dict[str, list[PartitionLag]]:
         if "c" in {group.name for group in groups}:
             raise CommandError("not authorized for this group")
-        return group_offsets.describe_lags(cluster, groups)
+        return group_offsets.describe_lags(cluster, groups, skip_errors)
 
     monkeypatch.setattr(groups, "describe_lags", progress_of)
     rows = call_api(console, "/api/groups")[1]["rows"]
