@@ -120,13 +120,12 @@ class BrokerMonitor:
 
     def set_brokers(self, addresses: Iterable[Address]) -> None:
         with self._changed:
-            former = self._pingers
-            self._pingers = {
-                address: former.pop(address, None) or Pinger(address, self._connect, self._changed)
-                for address in dict.fromkeys([*self._bootstrap, *addresses])
-            }
-            for pinger in former.values():
-                pinger.close()
+            watched = [*self._bootstrap, *addresses]
+            for address in self._pingers.keys() - watched:
+                self._pingers.pop(address).close()
+            for address in watched:
+                if address not in self._pingers:
+                    self._pingers[address] = Pinger(address, self._connect, self._changed)
 
     def check(self) -> Reachability:
         """Ping all addresses. If none responds, raise the error of the first."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from contextlib import suppress
 from typing import TypeVar
 
 from pykbroker.client.cluster import Cluster, ConnectedBroker, bootstrap_addresses
@@ -75,6 +76,7 @@ class ClientPool:
             lambda address: Cluster.bootstrap(address, self._settings, CONNECTION_OPTIONS),
         )
         self._idle: list[MonitoredCluster] = []
+        self._is_closed = False
 
     def read(self, operation: Callable[[Cluster], T]) -> T:
         """Run a read-only operation. Retry it once if a broker has just failed, or has closed an idle connection."""
@@ -115,11 +117,18 @@ class ClientPool:
                 self._idle.append(cluster)
             else:
                 cluster.close()
+            if self._is_closed:  # This request has outlived the `with` block.
+                self._close()
 
     def __enter__(self) -> ClientPool:
         return self
 
     def __exit__(self, *_: object) -> None:
+        self._is_closed = True
+        self._close()
+
+    def _close(self) -> None:
         self._monitor.close()
-        while self._idle:
-            self._idle.pop().close()
+        with suppress(IndexError):  # Another thread may take the last client.
+            while True:
+                self._idle.pop().close()

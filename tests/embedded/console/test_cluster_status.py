@@ -233,6 +233,18 @@ def test_check_without_a_response_raises_the_error_of_the_bootstrap_server():
         monitor.check()
 
 
+def test_request_that_outlives_the_pool_leaves_no_connection_open(broker):
+    pool = ClientPool(broker.bootstrap_servers)
+
+    def close_pool(client):
+        client.nodes()
+        pool.__exit__()
+        return client
+
+    client = pool.read(close_pool)
+    assert [each.connection.detach().fileno() for each in client._brokers.values()] == [-1]
+
+
 def test_controller_in_the_metadata_is_ignored_if_there_is_a_quorum():
     assert [role_of(node, 2, None) for node in (1, 2)] == [None, "controller"]
     assert [role_of(node, 2, {"leader": 1}) for node in (1, 2)] == ["quorum leader", None]
