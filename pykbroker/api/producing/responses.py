@@ -16,11 +16,8 @@ def build_response(appender: Appender) -> ProduceResponse | None:
     """Return the response, or None for acks=0. Raises Disconnect if an append with acks=0 failed."""
     if appender.request.acks == 0:
         if appender.failures:
-            # A test broker takes a request's errors from its response, and this one has none.
-            if appender.ctx.recorded is not None:
-                names = [ErrorCode(row.error_code).name for _, row in appender.failures]
-                appender.ctx.recorded.errors = tuple(dict.fromkeys(names))
             name, row = appender.failures[0]
+            record_failures(appender)
             raise Disconnect(
                 f"its Produce with acks=0 failed: {name or 'a topic ID'}-{row.index}:"
                 f" {ErrorCode(row.error_code).name}, {row.error_message}"
@@ -36,3 +33,10 @@ def build_response(appender: Appender) -> ProduceResponse | None:
         }
         response.node_endpoints = node_endpoints(appender.ctx, leaders, NodeEndpoint)
     return response
+
+
+def record_failures(appender: Appender) -> None:
+    """Add the errors to a test broker's request log, which otherwise takes them from the response."""
+    if appender.ctx.recorded is not None:
+        names = [ErrorCode(row.error_code).name for _, row in appender.failures]
+        appender.ctx.recorded.errors = tuple(dict.fromkeys(names))

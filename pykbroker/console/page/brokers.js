@@ -20,6 +20,7 @@ export const brokers = {
       h("h1", null, "Brokers ", h("small", null, count(data.brokers.filter((row) => row.address).length))),
     ),
     table(COLUMNS, data.brokers.map(brokerRow)),
+    data.has_authorizer && h("p", { class: "quiet" }, "The counts cover only the topics that the console’s user may describe."),
     data.quorum && [h("h2", null, "Metadata quorum"), quorumState(data.quorum)],
     h("h2", null, "Replication"),
     data.troubled_count === 0

@@ -24,7 +24,7 @@ export const requests = {
         "div",
         { class: "bar" },
         h("h1", null, "Requests ", h("small", null, count(all))),
-        searchField("Search API, client, topic, group or error"),
+        searchField("Search requests and errors"),
         h("label", { class: "check" }, polls, "Show fetches and heartbeats"),
       ),
       rows.length

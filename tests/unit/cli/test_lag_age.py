@@ -1,6 +1,5 @@
 """The age of a group's oldest unread record, in `pykbroker lag` and `pykbroker group describe`."""
 
-import os
 from types import SimpleNamespace
 
 import pytest
@@ -101,7 +100,7 @@ def test_deleted_records_are_skipped(run, broker, tmp_path):
 def test_many_partitions_take_few_fetches_even_with_large_batches(run, broker):
     broker.create_topic("orders", 40)
     for partition in range(40):
-        value = os.urandom(200_000 if partition % 10 == 9 else 10)
+        value = bytes(200_000 if partition % 10 == 9 else 10)
         broker.produce("orders", value, partition=partition, timestamp_ms=seconds_ago(partition + 1))
     commit_offsets(broker, "readers", 0)
     broker.requests.clear()
