@@ -1,7 +1,8 @@
 """The top level of a --data-dir: its .gitignore, and which command it belongs to.
 
 `serve` keeps its logs in D/log, and `cluster` in D/0/log, D/1/log and so on. Both keep the metadata in D/zk, so each would
-find the other's topics without their records.
+find the other's topics without their records. `dev --compose` has a folder for each service,
+and marks D with COMPOSE_MARKER.
 """
 
 from __future__ import annotations
@@ -17,6 +18,7 @@ from pykbroker.machine.files import Files
 from pykbroker.text.gitignore import GITIGNORE, GITIGNORE_TEXT
 
 PARTITION_NAME = re.compile(r".+-\d+")
+COMPOSE_MARKER = ".compose"
 
 
 @contextmanager
@@ -42,7 +44,14 @@ def ignored_by_git(files: Files, data_dir: str) -> Iterator[None]:
 
 
 def reject_cluster_directory(files: Files, data_dir: str) -> None:
-    """Raise StartError if a standalone broker would start with a cluster's metadata, and without logs."""
+    """Raise StartError if a standalone broker would start with a cluster's metadata, or beside a compose file's data."""
+    if COMPOSE_MARKER in _names_in(files, data_dir):
+        raise StartError(
+            f"{data_dir} holds the data of a compose file's services, whose topics would be missing here; run"
+            " `pykbroker dev --compose FILE` with this --data-dir, or use another directory",
+            ExitCode.CONFIG,
+        )
+
     brokers = 0
     while _has_started(files, f"{data_dir}/{brokers}"):
         brokers += 1
@@ -62,6 +71,16 @@ def reject_broker_directory(files: Files, data_dir: str, brokers: int) -> None:
         raise StartError(
             f"{data_dir} holds the data of a single broker, whose topics would be empty here; run"
             " `pykbroker serve` with this --data-dir, or use another directory",
+            ExitCode.CONFIG,
+        )
+
+
+def reject_for_compose(files: Files, data_dir: str) -> None:
+    """Raise StartError if the services of a compose file would start beside the data of another command."""
+    if _has_metadata(files, data_dir):
+        raise StartError(
+            f"{data_dir} holds the data of brokers that ran without --compose, whose topics would be missing here;"
+            " use another directory",
             ExitCode.CONFIG,
         )
 

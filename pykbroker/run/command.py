@@ -11,7 +11,7 @@ from collections.abc import Mapping, Sequence
 from contextlib import ExitStack, suppress
 from typing import TYPE_CHECKING, NamedTuple
 
-from pykbroker.config.data_directory import ignored_by_git
+from pykbroker.config.data_directory import COMPOSE_MARKER, ignored_by_git, reject_for_compose
 from pykbroker.config.paths import from_data_dir
 from pykbroker.containers.spec import HOST, StackSpec, spec_of_options
 from pykbroker.errors import ExitCode, StartError
@@ -113,9 +113,12 @@ def run(plan: RunPlan) -> int:
         data_dir = None
         if plan.data_dir is not None:
             (data_dir,) = from_data_dir(plan.data_dir).parents
+            reject_for_compose(DiskFiles(), data_dir)
             cleanup.enter_context(ignored_by_git(DiskFiles(), data_dir))
         stack = Stack(spec, data_dir)
         cleanup.callback(stack.stop)
+        if data_dir is not None:
+            DiskFiles().atomic_write(os.path.join(data_dir, COMPOSE_MARKER), b"")
         if compose is not None:
             run_setup(compose, stack)
         first_broker = stack.brokers[spec.clusters[0].brokers[0].name]

@@ -45,7 +45,8 @@ TOPIC_CHANGE = re.compile(
     r"(?=.*(kafka-(topics|configs)|--topic|--entity-type)).*--(create|alter)\b|\brpk\s+topic\s+(create|alter-config)\b"
 )
 """Matches a command that creates a topic or changes settings. Without it, a topic would be auto-created with others."""
-CHANGES = {"users or ACLs": SECURITY, "topics or settings": TOPIC_CHANGE}
+PERMISSIONS = "users or ACLs"
+TOPICS = "topics or settings"
 SETUP_TOOLS = re.compile(r"\b(kafka-(topics|configs|acls)(\.sh)?\s+(-|\\)|rpk\s+(topic|acl|security)\s)")
 READS_ONLY = re.compile(
     r"kafka-(broker-api-versions|get-offsets|cluster cluster-id)|zookeeper-shell|zkCli"
@@ -53,6 +54,7 @@ READS_ONLY = re.compile(
 )
 TRAFFIC = re.compile(r"kafka-(.*-consumer|.*-perf-test|verifiable-.*)")
 """These tools are workloads, which may run forever."""
+ALREADY_APPLIED = re.compile(r"already exists|Topic already has \d+ partition")
 HARMLESS_FAILURE = re.compile(r"already exists|No Authorizer|SECURITY_DISABLED|SecurityDisabled")
 """The real tool fails in the same way, and the cluster is what it would be with Docker."""
 
@@ -81,9 +83,14 @@ class SetupFailure(NamedTuple):
 
 
 def changes_in(lines: Iterable[str]) -> list[str]:
-    """Return the kinds of CHANGES that these commands make."""
-    commands = [line for line in lines if not re.search(r"^\s*#|--list|--add-scram", line)]
-    return [kind for kind, pattern in CHANGES.items() if any(map(pattern.search, commands))]
+    """Return what these commands change: PERMISSIONS, TOPICS, both or neither."""
+    commands = [line for line in lines if not line.lstrip().startswith("#")]
+    changes = []
+    if any(SECURITY.search(line) and not re.search(r"--list|--add-scram", line) for line in commands):
+        changes.append(PERMISSIONS)
+    if any(map(TOPIC_CHANGE.search, commands)):
+        changes.append(TOPICS)
+    return changes
 
 
 class SetupSystem(ImageSystem):
@@ -110,7 +117,9 @@ class SetupSystem(ImageSystem):
         self.failures: list[SetupFailure] = []
         self.is_logging = True
         self._tool_calls = 0
-        self._applied: set[str] = set()  # the kinds of CHANGES for which a tool has run
+        self._applied: set[str] = set()  # the results of `changes_in` for which a tool has run
+        # Whether a failure may have kept other commands from running. A skipped workload or program does not.
+        self._may_have_diverged = False
         self._failed: dict[tuple[str, ...], tuple[int, str]] = {}  # a retry would have the same result
 
     def apply(
@@ -132,11 +141,15 @@ class SetupSystem(ImageSystem):
         except Blocks:
             pass
         except Abort as error:
-            self._report(str(error), is_fatal=bool(self._changes_of_script(argv)))
+            changes = self._changes_of_script(argv)
+            is_incomplete = bool(changes_in(error.skipped)) or not self._applied.issuperset(changes)
+            self._report(str(error), is_fatal=is_incomplete or PERMISSIONS in changes)
             return 1
         if status and not self.failures:
             self._report(f"it exited with status {status}")
         unapplied = [kind for kind in self._changes_of_script(argv) if kind not in self._applied]
+        if TOPICS in unapplied and not status and not self._may_have_diverged:
+            unapplied.remove(TOPICS)  # The script has decided against them, perhaps because the topics exist.
         if self.failures and unapplied:
             message = f"{self.failures[0].message}; its commands for {unapplied[0]} were not applied"
             self.failures[0] = SetupFailure(message, is_fatal=True)
@@ -145,7 +158,8 @@ class SetupSystem(ImageSystem):
     def _changes_of_script(self, argv: Sequence[str]) -> list[str]:
         return changes_in("\n".join([" ".join(argv), *self.sources]).replace("\\\n", " ").splitlines())
 
-    def _report(self, message: str, is_fatal: bool = False) -> None:
+    def _report(self, message: str, is_fatal: bool = False, is_isolated: bool = False) -> None:
+        self._may_have_diverged |= not is_isolated
         failure = SetupFailure(message, is_fatal)
         if failure not in self.failures and (is_fatal or len(self.failures) < MAX_FAILURES):
             self.failures.append(failure)
@@ -154,7 +168,11 @@ class SetupSystem(ImageSystem):
         self.is_logging |= not start.is_zookeeper
 
     def on_unsupported(self, error: Unsupported, streams: Streams) -> int:
-        self._report(str(error), is_fatal=bool(changes_in(error.skipped)))
+        self._report(
+            str(error),
+            is_fatal=bool(changes_in(error.skipped)),
+            is_isolated=isinstance(error, UnknownProgram),
+        )
         self.assumed_count += 1
         streams.stdout(UNKNOWN if isinstance(error, UnknownProgram | UnknownValue) else "")
         return 0
@@ -177,17 +195,20 @@ class SetupSystem(ImageSystem):
         is_change = not READS_ONLY.match(text)
         is_security = is_change and bool(SECURITY.search(text))
         changes = changes_in([text]) if is_change else []
+        is_workload = bool(TRAFFIC.fullmatch(call.name))
         try:
-            if TRAFFIC.fullmatch(call.name):
+            if is_workload:
                 raise Unsupported("it is a workload, and only setup commands are applied")
             status, output = self._run_once(tool, call)
         except Unsupported as error:
-            self._report(f"{_summary(call)} was not applied: {error}", is_fatal=bool(changes))
+            self._report(
+                f"{_summary(call)} was not applied: {error}", is_fatal=bool(changes), is_isolated=is_workload
+            )
             self.assumed_count += 1
             call.streams.stdout(UNKNOWN)
             return 0
         self._applied.update(changes)
-        if status and self._may_repeat and "already exists" in output:
+        if status and self._may_repeat and ALREADY_APPLIED.search(output):
             return 0
         if status and is_change:
             reason = shorten(output.strip().rpartition("\n")[2].removeprefix(f"{call.name}: "), 300)

@@ -181,8 +181,13 @@ class Shell:
                 error.script = self.find_script(self.arguments[0])
             if self._defers_errors:
                 raise
-            error.skipped = self._lines_of(command)
+            error.skipped = [*error.skipped, *self._lines_of(command)]
             self.status = self.system.on_unsupported(error, streams)
+        except Abort as error:
+            is_innermost = not error.skipped
+            if is_innermost or isinstance(command, For | While | Pipeline):
+                error.skipped = [*error.skipped, *self._lines_of(command)]
+            raise
         finally:
             self._depth -= 1
         if isinstance(command, Simple | Pipeline | Subshell | Test):
@@ -190,10 +195,19 @@ class Shell:
             self._check_status(self.status, streams)
         return self.status
 
-    def _lines_of(self, command: Command | None) -> list[str]:
-        """Return the simple commands in a command, and in the functions that it calls."""
-        called = [body for name, body in self.functions.items() if name in command_names(command)]
-        return [*command_lines([command, *called])]
+    def _lines_of(self, node: object) -> list[str]:
+        """Return the simple commands in a syntax tree, and in the functions that it calls."""
+        called = [body for name, body in self.functions.items() if name in command_names(node)]
+        return [*command_lines([node, *called])]
+
+    @contextmanager
+    def _followed_by(self, rest: object) -> Iterator[None]:
+        """Record that an `Abort` in this block skips the commands in the syntax tree `rest`."""
+        try:
+            yield
+        except Abort as error:
+            error.skipped = [*error.skipped, *self._lines_of(rest)]
+            raise
 
     def _check_status(self, status: int, streams: Streams) -> None:
         if status and not self._is_tested:
@@ -251,7 +265,8 @@ class Shell:
                 and not each.assignments
             ):
                 return self._redirect_rest(each.redirects, commands[number:], streams)
-            status = self.run(each, streams)
+            with self._followed_by(commands[number:]):
+                status = self.run(each, streams)
         return status
 
     def _redirect_rest(self, redirects: Sequence[Redirect], rest: Sequence[Command], streams: Streams) -> int:
@@ -291,17 +306,20 @@ class Shell:
             self.system.on_assumed_branch(f"{name} {'was' if is_run else 'was not'} run", skipped)
 
     def _if(self, command: If, streams: Streams) -> int:
-        is_true = not self._test(command.condition, streams)
+        with self._followed_by([command.then, command.otherwise]):
+            is_true = not self._test(command.condition, streams)
         self._report_assumed_branch(command.then, is_true, command.otherwise)
         return self.run(command.then if is_true else command.otherwise, streams)
 
     def _and_or(self, command: AndOr, streams: Streams) -> int:
-        status = self._test(command.first, streams)
+        with self._followed_by(command.rest):
+            status = self._test(command.first, streams)
         for number, (operator, each) in enumerate(command.rest, 1):
             is_run = (status == 0) == (operator == "&&")
             self._report_assumed_branch(each, is_run)
             if is_run:
-                status = (self.run if number == len(command.rest) else self._test)(each, streams)
+                with self._followed_by(command.rest[number:]):
+                    status = (self.run if number == len(command.rest) else self._test)(each, streams)
         return status
 
     def _in_subshell(self, command: Command, streams: Streams) -> int:
@@ -515,7 +533,7 @@ class Shell:
             return PROGRAMS[call.name](self, call)
         program = self.system.find_program(call.path(call.command) if "/" in call.command else call.command)
         if program is None:
-            raise UnknownProgram(call.command)
+            raise UnknownProgram(call.command, call.arguments)
         return program(call)
 
     def find_script(self, command: str) -> str | None:

@@ -174,10 +174,17 @@ def command_names(node: object) -> Iterator[str | None]:
             yield from command_names(child)
 
 
+def _without_expansions(word: Word) -> str:
+    return "".join(part.text for part in word if isinstance(part, Text))
+
+
 def command_lines(node: object) -> Iterator[str]:
-    """Yield the words of every simple command in a tree, without their expansions."""
+    """Yield the words of every simple command in a tree, and its here-documents, without their expansions."""
     if isinstance(node, Simple):
-        yield " ".join("".join(part.text for part in word if isinstance(part, Text)) for word in node.words)
+        yield " ".join(map(_without_expansions, node.words))
+        for redirect in node.redirects:
+            if redirect.operator.startswith("<<"):
+                yield from _without_expansions(redirect.target).replace("\\\n", " ").splitlines()
     if isinstance(node, tuple | list):
         for child in node:
             yield from command_lines(child)

@@ -40,8 +40,9 @@ class UnknownValue(Unsupported):
 
 
 class UnknownProgram(Unsupported):
-    def __init__(self, name: str) -> None:
+    def __init__(self, name: str, arguments: Sequence[str] = ()) -> None:
         super().__init__(f"pykbroker executes nothing, and cannot reproduce the effect of {quoted(name)}")
+        self.skipped = [" ".join([name, *arguments])]
 
 
 class MissingProgram(UnknownProgram):
@@ -66,7 +67,13 @@ class UnknownPath(MissingFile):
 
 
 class Abort(Exception):
-    """The whole script must end, because it has exceeded a limit or its container has stopped."""
+    """The whole script must end, because it has exceeded a limit or its container has stopped.
+
+    Attributes:
+        skipped: The simple commands that might still have run.
+    """
+
+    skipped: Sequence[str] = ()
 
 
 class Exit(Exception):

@@ -32,6 +32,7 @@ PROJECT = """services:
       - |
         for name in {topics}; do
           kafka-topics --bootstrap-server kafka1:29092 --create --topic $$name --replication-factor {count}
+          kafka-topics --bootstrap-server kafka1:29092 --alter --topic $$name --partitions 2
         done
 """
 
@@ -65,4 +66,23 @@ def test_data_survives_a_restart_and_a_new_topic_is_created(tmp_path, count, end
         console = eventually(lambda: re.search(r"console +(http://\S+)\n", dev.out))[1].rstrip("/")
         _, listed = request_json(console, "GET", "/api/topics", None, {})
         assert {"bills", "orders"} <= {topic["name"] for topic in listed["rows"]}
-        assert "already exists" not in dev.err
+        assert "already" not in dev.err
+
+
+@pytest.mark.parametrize("starts_with_compose", [True, False])
+def test_data_directory_is_not_shared_with_a_single_broker(tmp_path, starts_with_compose):
+    project = tmp_path / "compose.yml"
+    project.write_text(PROJECT.format(brokers=BROKER.format(number=1), topics="", count=1))
+    common = "--data-dir", str(tmp_path / "kept"), "--console", "0"
+    first = "--compose", str(project)
+    second = "--port", "0"
+    if not starts_with_compose:
+        first, second = second, first
+
+    with ServerProcess(tmp_path / "first", *first, *common, command="dev", default_options=False) as dev:
+        dev.start()
+        result = subprocess.run(
+            [*PYKBROKER, "dev", *second, *common], capture_output=True, text=True, timeout=60, check=False
+        )
+    assert result.returncode != 0
+    assert "whose topics would be missing here" in result.stderr

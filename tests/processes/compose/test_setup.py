@@ -160,6 +160,39 @@ def test_skipped_change_of_a_topic_is_an_error(load: Load, skipped: str) -> None
         pass
 
 
+TOO_MANY = "for number in $(seq 20000); do echo $number; done"
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        f"if {LIST} | sed 1d | grep -q a; then exit 0; fi; {CREATE} --topic a",
+        f"create='{CREATE} --topic'; echo a | xargs $create",
+        f"my-shell <<END\n{CREATE} --topic a\nEND",
+        f"{CREATE} --topic a; {TOO_MANY}; {CREATE} --topic b",
+        f"{CREATE} --topic a && {TOO_MANY} && {CREATE} --topic b",
+        f"{CREATE} --topic a; if {TOO_MANY}; then {CREATE} --topic b; fi",
+        f"for name in a b; do {CREATE} --topic $name; {TOO_MANY}; done",
+    ],
+)
+def test_change_that_another_skipped_command_prevents_is_an_error(load: Load, text: str) -> None:
+    with pytest.raises(StartError, match=r"with --skip"), running(load, KAFKA, script("init", text)):
+        pass
+
+
+@pytest.mark.parametrize(
+    ("text", "topics"),
+    [
+        (f'if [ -n "$EXTRA" ]; then {CREATE} --topic a; fi; kafka-console-consumer --topic a', {}),
+        (f"{LIST} > /dev/null || {CREATE} --topic a; my-application", {}),
+        (f"{CREATE} --topic a && {TOO_MANY} | kafka-console-producer --topic a", {"a": 1}),
+    ],
+)
+def test_skipped_workload_is_no_error_if_no_change_was_due(load, text, topics):
+    with running(load, KAFKA, script("init", text)) as stack:
+        assert partitions(stack) == topics
+
+
 def test_existing_topic_and_a_skipped_workload_are_no_errors(load: Load) -> None:
     init = f"{CREATE} --topic a; {CREATE} --topic a; my-producer --topic a; kafka-console-consumer --topic a"
     with running(load, KAFKA, script("init", init)) as stack:
