@@ -52,3 +52,11 @@ class KafkaMixin(Base):
         self.addCleanup(harness.issue_warnings, None)
         self.addCleanup(self.kafka_broker.warn_of_mistakes, report_nothing_checked)
         super().setUp()
+
+    def doCleanups(self) -> None:
+        # A test that was skipped or has failed may have ended before it could use its faults.
+        outcome = getattr(self, "_outcome", None)
+        has_ended_early = outcome is not None and (not outcome.success or outcome.expectedFailure)
+        if has_ended_early and hasattr(self, "kafka_broker"):
+            self.kafka_broker.discard_checks()
+        return super().doCleanups()

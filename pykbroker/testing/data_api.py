@@ -26,7 +26,7 @@ from pykbroker.testing.data.contents import (
 )
 from pykbroker.testing.data.propagation import wait_until_settled
 from pykbroker.testing.data.record_form import RecordForm, partition_of_key
-from pykbroker.testing.mistakes import warn
+from pykbroker.testing.mistakes import FinalChecks, warn
 from wire.errors import ErrorCode
 
 if TYPE_CHECKING:
@@ -78,8 +78,19 @@ class DataApi:
 
         :meta private:
         """
+        return [mistake for checks in self._final_checks() for mistake in checks.run()]
+
+    def discard_checks(self) -> None:
+        """Remove the checks that `find_mistakes` would run.
+
+        :meta private:
+        """
+        for checks in self._final_checks():
+            checks.clear()
+
+    def _final_checks(self) -> list[FinalChecks]:
         injectors = dict.fromkeys((self.faults, *(node.faults for node in self._router.targets())))
-        return [mistake for each in injectors for mistake in each._checks.run()]
+        return [each._checks for each in injectors]
 
     def warn_of_mistakes(self, report: Callable[[str, tuple[str, int]], None] = warn) -> None:
         """Report each result of `find_mistakes`.

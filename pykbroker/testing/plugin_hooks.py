@@ -17,11 +17,10 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from pykbroker.testing.plugin_resets import RESETS, SESSION_FIXTURE, is_broker
+from pykbroker.testing.plugin_resets import RESETS, SESSION_FIXTURE, fixtures_of, is_broker
 
 if TYPE_CHECKING:
     from pykbroker.testing.broker import Broker
-    from pykbroker.testing.data_api import DataApi
     from pykbroker.testing.requests import Request, Requests
 
 MAX_REPORT_LINES = 100
@@ -168,17 +167,6 @@ def produce_count(broker: Broker) -> int:
     return max(
         (number + 1 for number, each in broker.requests.numbered() if each.api == "Produce"), default=0
     )
-
-
-def fixtures_of(item: pytest.Item) -> list[DataApi]:
-    """Return the brokers and clusters among a test's fixtures, including the project's own fixtures."""
-    if "pykbroker.testing.broker" not in sys.modules:
-        return []
-    from pykbroker.testing.data_api import DataApi  # noqa: PLC0415
-
-    fixtures = getattr(item, "funcargs", None) or {}
-    # isinstance would evaluate a lazy proxy, and would accept a mock.
-    return [fixture for fixture in fixtures.values() if issubclass(type(fixture), DataApi)]
 
 
 @pytest.hookimpl(wrapper=True)

@@ -24,6 +24,7 @@ import pytest
 if TYPE_CHECKING:
     from pykbroker.testing.broker import Broker
     from pykbroker.testing.client_isolation.wider_fixtures import Snapshot, WiderFixture
+    from pykbroker.testing.data_api import DataApi
 
 FIXTURE = "kafka_broker"
 SESSION_FIXTURE = "kafka_session_broker"
@@ -43,6 +44,17 @@ def is_broker(value: object) -> TypeGuard[Broker]:
     # No broker exists before its module is imported, and no type is a subclass of an empty tuple.
     broker_class = getattr(sys.modules.get("pykbroker.testing.broker"), "Broker", ())
     return issubclass(type(value), broker_class)
+
+
+def fixtures_of(item: pytest.Item) -> list[DataApi]:
+    """Return the brokers and clusters among a test's fixtures, including the project's own fixtures."""
+    if "pykbroker.testing.broker" not in sys.modules:
+        return []
+    from pykbroker.testing.data_api import DataApi  # noqa: PLC0415
+
+    fixtures = getattr(item, "funcargs", None) or {}
+    # isinstance would evaluate a lazy proxy, and would accept a mock.
+    return [fixture for fixture in fixtures.values() if issubclass(type(fixture), DataApi)]
 
 
 def uses_our_fixture(item: pytest.Item) -> bool:
@@ -202,6 +214,9 @@ class Resets:
     def _begin_function_scope(self, test: CurrentTest) -> None:
         if not test.is_in_function_scope:
             test.is_in_function_scope = True
+            # What a wider fixture or an earlier test has done is no mistake of this test.
+            for each in fixtures_of(test.item):
+                each.discard_checks()
             # Different modules may have overridden the fixture with different brokers.
             fixtures = getattr(test.item, "funcargs", None) or {}
             own = fixtures.get(SESSION_FIXTURE)

@@ -2,6 +2,7 @@
 
 import json
 
+import confluent_kafka
 import pytest
 from confluent_kafka import Consumer
 
@@ -47,6 +48,21 @@ def test_consumer_starts_at_the_offset_and_then_keeps_it_from_being_set(broker, 
             broker.set_offsets("orders", "g", 0)
     finally:
         consumer.close()
+
+
+@pytest.mark.skipif(
+    not hasattr(confluent_kafka, "ShareConsumer"), reason="this version of the client has no share groups"
+)
+def test_offsets_of_a_share_group_are_rejected_with_the_reason(broker):
+    broker.create_topic("orders")
+    consumer = confluent_kafka.ShareConsumer(broker.client_settings() | {"group.id": "g"})
+    try:
+        consumer.subscribe(["orders"])
+        eventually(lambda: consumer.poll(0.1) or "g" in broker.groups)
+    finally:
+        consumer.close()
+    with pytest.raises(ApiError, match="g is a share group"):
+        broker.set_offsets("orders", "g", 0)
 
 
 def test_missing_topic_or_partition_and_a_negative_offset_are_errors(broker):

@@ -137,6 +137,8 @@ async def commit_offsets(server: Server, command: CommitOffsets) -> None:
     for code in result if isinstance(result, list) else [result]:
         if code is ErrorCode.UNKNOWN_MEMBER_ID:
             raise ApiError(code, f"the group {command.group_id} has members; close its consumers first")
+        if code is ErrorCode.GROUP_ID_NOT_FOUND:  # Any other group would be created.
+            raise ApiError(code, f"{command.group_id} is a share group, which has no committed offsets")
         if code:
             raise ApiError(code)
 

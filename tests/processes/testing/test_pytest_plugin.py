@@ -156,6 +156,54 @@ def test_kafka_strict_and_filters_decide_which_mistakes_fail(pytester: pytest.Py
     run(pytester, *lenient).assert_outcomes(passed=6, warnings=5)
 
 
+CORRECT = """
+from unittest import TestCase, expectedFailure
+
+import pytest
+from pykbroker.testing import KafkaMixin
+
+@pytest.fixture(scope="module")
+def slow(kafka_session_broker):
+    with kafka_session_broker.faults.on("Produce").delay(0.01):
+        yield
+
+def test_that_does_not_meet_a_shared_fault(slow):
+    pass
+
+def test_skipped(kafka_broker):
+    kafka_broker.records("typo")
+    pytest.skip()
+
+def test_after_a_skipped_one(kafka_session_broker):
+    pass
+
+class TestEarlyEnd(KafkaMixin, TestCase):
+    def setUp(self):
+        super().setUp()
+        self.kafka_broker.faults.on("Produce").hold()
+
+    def test_skipped(self):
+        self.skipTest("not today")
+
+    def test_skipped_by_pytest(self):
+        pytest.skip()
+
+    @expectedFailure
+    def test_known_bug(self):
+        self.fail()
+
+    def test_that_checks_nothing(self):
+        pass
+"""
+
+
+def test_only_a_finished_test_fails_and_only_for_its_own_faults(pytester: pytest.Pytester) -> None:
+    pytester.makepyfile(CORRECT)
+    result = run(pytester)
+    result.assert_outcomes(passed=2, skipped=3, xfailed=1, failed=1)
+    result.stdout.fnmatch_lines(["FAILED *test_that_checks_nothing*"])
+
+
 def test_mixin_misuse_is_reported() -> None:
     with pytest.raises(TypeError, match=r"class Orders\(KafkaMixin, TestCase\)"):
         type("Orders", (TestCase, KafkaMixin), {})
