@@ -70,7 +70,8 @@ def plan_record(cluster: Cluster, params: Params) -> Change:
         "partition_reason": reason,
         "warnings": [*schema_warnings(built, original)],
     }
-    return Change(preview, apply, [topic])
+    header_bytes = sum(len(header) + len(data or b"") for header, data in headers)
+    return Change(preview, apply, [topic], record_bytes=len(key or b"") + len(value or b"") + header_bytes)
 
 
 def build_part(params: Params, part: str, original: DecodedRecord, headers: Sequence[Header]) -> bytes | None:

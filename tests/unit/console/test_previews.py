@@ -6,10 +6,12 @@ import pytest
 
 from pykbroker.client import offset_reset
 from pykbroker.client.cluster import Cluster
+from pykbroker.client.errors import CommandError
 from pykbroker.client.group_offsets import commit, committed_offsets
 from pykbroker.client.partitioner import partition_for_key
 from pykbroker.console import pending_changes
 from pykbroker.console.client_pool import ClientPool
+from pykbroker.console.listener import ConsoleListener
 from pykbroker.console.routes import ConsoleApi
 from pykbroker.testing import Broker
 from tests.support.json_http import apply_api, call_api
@@ -40,6 +42,45 @@ def test_oldest_preview_expires(console, broker, monkeypatch):
     previews = [call_api(console, "/api/create-topic", {"name": name})[1] for name in "abc"]
     assert [apply(console, preview)[0] for preview in previews] == [409, 200, 200]
     assert sorted(broker.topics) == ["b", "c"]
+
+
+def test_large_previews_expire_earlier(console, broker, monkeypatch):
+    monkeypatch.setattr(pending_changes, "MAX_PENDING_BYTES", 2500)
+    broker.produce("t", "v" * 400, key="k" * 300, headers=[("h", "h" * 300)])
+    previews = [call_api(console, "/api/produce", {"topic": "t", "like": FIRST})[1] for _ in range(3)]
+    assert [apply(console, preview)[0] for preview in previews] == [409, 200, 200]
+
+
+def test_latest_preview_is_kept_whatever_its_size(console, broker, monkeypatch):
+    monkeypatch.setattr(pending_changes, "MAX_PENDING_BYTES", 1)
+    broker.create_topic("t")
+    assert apply_api(console, "/api/produce", {"topic": "t", "value": "large"})[0] == 200
+
+
+@pytest.mark.parametrize(("route", "name"), [("delete-group", "g"), ("create-topic", "new")])
+def test_preview_does_not_apply_to_another_cluster(console, broker, route, name):
+    with Broker() as other, ClientPool(other.bootstrap_servers) as pool:
+        for each in (broker, other):
+            each.create_topic("t")
+            with Cluster.bootstrap(each.bootstrap_servers, None) as cluster:
+                commit(cluster, "g", {("t", 0): 0})
+        _, preview = call_api(console, f"/api/{route}", {"name": name})
+        with pytest.raises(CommandError, match="another cluster"):
+            ConsoleApi(pool, None, may_write=True).handle("POST", "apply", {"change": preview["change"]})
+        assert ("new" in other.topics, offsets_of(other, "g")) == (False, {("t", 0): 0})
+
+
+def test_applying_needs_write_the_token_and_the_same_origin(console, broker):
+    _, preview = call_api(console, "/api/create-topic", {"name": "new"})
+    body = {"change": preview["change"]}
+    with ClientPool(broker.bootstrap_servers) as pool:
+        read_only = ConsoleApi(pool, None, may_write=False)
+        with ConsoleListener(lambda: read_only, 0, requires_token=True) as locked:
+            assert call_api(locked, "/api/apply", body)[0] == 401
+            assert call_api(locked, "/api/apply", body, Authorization=f"Bearer {locked.token}")[0] == 403
+    assert call_api(console, "/api/apply", body, Origin="http://other.example")[0] == 403
+    assert "new" not in broker.topics
+    assert apply(console, preview)[0] == 200
 
 
 @pytest.mark.parametrize(
