@@ -7,7 +7,7 @@
 //   isPaused(data, route)       whether to suspend the automatic refresh (optional)
 //   head(route, cluster)        a header that is shown even without data (optional)
 
-import { ApiError, apiGet, storeToken } from "./api.js";
+import { ApiError, apiGet, shareToken, storeToken } from "./api.js";
 import { empty, formatMessage } from "./components.js";
 import { h, render } from "./dom.js";
 import { age, time } from "./format.js";
@@ -50,6 +50,7 @@ export function start(find) {
   findView = find;
   addEventListener("hashchange", onNavigate);
   document.addEventListener("visibilitychange", () => document.hidden || isPaused() || refresh());
+  shareToken(refresh);
   setInterval(drawAge, 1000);
   onNavigate();
 }

@@ -273,10 +273,23 @@ def test_field_filter_applies_without_enter(page: Page, broker: Broker) -> None:
     wait_for_texts(page, "td.value", '{"id": 1}')
 
 
-def test_another_tab_has_the_token(page: Page, broker: Broker) -> None:
+@pytest.mark.parametrize("storage", ["sessionStorage.clear()", "sessionStorage.token = 'outdated'"])
+def test_another_tab_has_the_token(page: Page, broker: Broker, storage: str) -> None:
     broker.produce("t", "a")
-    page.run("sessionStorage.clear(), location.assign('/?again#/topics/t')")  # A new tab has its own.
-    wait_for_texts(page, "td.value", "a")
+    link = page.run("`${location.origin}/#token=${sessionStorage.token}`")
+    first_tab = page._call("Target.createTarget", url=link, background=True)
+    try:
+        page.run(f"{storage}, location.assign('/?again#/topics/t')")  # A new tab has its own storage.
+        wait_for_texts(page, "td.value", "a")
+    finally:
+        page._call("Target.closeTarget", **first_tab)
+
+
+def test_token_does_not_outlive_the_last_tab(page: Page) -> None:
+    """Another program may serve this port later."""
+    page.run("sessionStorage.clear(), location.assign('/?again#/topics')")
+    wait_for_text(page, "main", "Access token required")
+    assert page.run("[localStorage.length, document.cookie]") == [0, ""]
 
 
 def test_read_only_label_names_the_option(page: Page) -> None:
