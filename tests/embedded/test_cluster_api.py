@@ -45,6 +45,7 @@ def test_every_broker_reads_and_writes_all_partitions(cluster: Cluster) -> None:
     assert all("spread" not in each.topics for each in cluster.brokers)
 
 
+@pytest.mark.filterwarnings("ignore:the group billing has committed orders without reading it")
 def test_wait_consumed_counts_the_partitions_of_all_brokers(cluster: Cluster, kafka: Kafka) -> None:
     cluster.create_topic("orders", 3, replication_factor=1)
     topic, coordinator = kafka.wait_for_leaders("orders", 3), cluster.coordinator("billing")
@@ -200,6 +201,7 @@ def test_partitioner_agrees_with_the_client(kafka_broker: Broker, partitioner: s
         kafka_broker.produce("ours", "x", partitioner="murmur2")
 
 
+@pytest.mark.filterwarnings("ignore:wait_consumed.. returned only because")
 def test_waits_see_the_logs_of_a_reopened_data_directory(tmp_path: Path) -> None:
     with Broker(data_dir=str(tmp_path)) as broker:
         broker.produce("orders", "first", "second")

@@ -281,7 +281,13 @@ class History:
         ]
         for batch in producer.batches[-RETAINED_BATCHES:]:
             is_known = batch in recent or batch is producer.batches[-1]
-            if is_known and (batch.is_transactional or producer.open_since is None):
+            is_in_open_transaction = producer.open_since is not None and batch.base >= producer.open_since
+            if is_known and batch.is_transactional and not is_in_open_transaction:
+                # Its transaction has ended, so these are new records with a reused sequence number.
+                with pytest.raises(ApiError, match="TRANSACTION_ABORTABLE"):
+                    self.leader.log.append(batch.encode(b""), self.epoch, NOW_MS)
+                self.events["reused sequence"] += 1
+            elif is_known and (batch.is_transactional or producer.open_since is None):
                 appended = self.leader.log.append(batch.encode(b""), self.epoch, NOW_MS)
                 assert (appended.base_offset, appended.last_offset) == (batch.base, batch.end - 1)
                 assert appended.duplicate
@@ -427,5 +433,5 @@ def test_replicas_match_a_list_of_batches(monkeypatch: pytest.MonkeyPatch) -> No
         except Exception as error:
             error.add_note(f"seed {seed}")
             raise
-    assert len(events) == 12
+    assert len(events) == 13
     assert min(events.values()) >= 10, events
