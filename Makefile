@@ -38,11 +38,9 @@ PYTEST = PYTHONHASHSEED=$(SEED) $(BIN)/python -m pytest -q -n $(WORKERS) --dist 
 FAST_WORKERS = $(shell $(PYTHON) -c 'import os; print(min(8, 1 + (os.cpu_count() or 1)))')
 FAST_TIER = --tier=fast -o faulthandler_timeout=0
 
-# CASE_VERSIONS=all is the former way to run all tiers.
-BEYOND_FAST_TIER = $(T)$(filter all,$(CASE_VERSIONS))
 test: WORKERS = $(FAST_WORKERS)
-test: $(VENV)/$(if $(BEYOND_FAST_TIER),.test,.fast-tests) ## Run the fast tier, or with T=PATH every test in that path
-	@$(PYTEST) $(if $(BEYOND_FAST_TIER),$(T),$(FAST_TIER)) $(ARGS)
+test: $(VENV)/$(if $(T),.test,.fast-tests) ## Run the fast tier, or with T=PATH every test in that path
+	@$(PYTEST) $(if $(T),$(T),$(FAST_TIER)) $(ARGS)
 
 test-all: $(VENV)/.test ## Run all tiers (Java 17, Maven)
 	@$(PYTEST) $(T) $(ARGS)

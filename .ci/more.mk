@@ -114,7 +114,7 @@ compat-cluster: $(VENV)/.test ## Run the cases that depend on the number of brok
 	  $(CASES)/cluster compat-tests/clients/test_leader_failover.py --clients confluent-kafka $(ARGS)
 
 # ARGS="--reference 3.9.2" tests Apache Kafka.
-LEADER_KILLS ?= $(or $(DEATHS),10)
+LEADER_KILLS ?= 10
 leader-failover: CLIENTS = confluent-kafka,kafka-python,aiokafka,java,franz-go,kafkajs
 leader-failover: $(VENV)/.test ## Kill partition leaders while six client libraries use them
 	@$(BIN)/python -m pytest -q compat-tests/clients/test_leader_failover.py --nodes 3 --clients $(CLIENTS) --leader-kills $(LEADER_KILLS) $(ARGS)
@@ -173,7 +173,7 @@ faults: $(VENV)/.test ## Inject twelve kinds of fault into real processes
 	@FAULT_MESSAGES=$(MESSAGES) $(LONG) tests/processes/faults $(ARGS)
 
 # Kill, pause or isolate a random node of a three-voter cluster, FAULT_COUNT times in a row. SEED determines the choices.
-FAULT_COUNT ?= $(or $(TROUBLES),100)
+FAULT_COUNT ?= 100
 voter-faults: $(VENV)/.test ## Inject random faults into a cluster of three voters
 	@FAULT_COUNT=$(FAULT_COUNT) $(LONG) tests/processes/faults/test_random_voter_faults.py $(ARGS)
 
@@ -203,10 +203,6 @@ $(GUEST)/disk:
 power-cuts: $(VENV)/.test guest ## Cut the power of that virtual machine under load
 	rm -rf build/power-cuts && mkdir -p build
 	@$(BIN)/python -m tests.programs.guest.power_cuts $(GUEST) build/power-cuts $(ARGS)
-
-# Former names. Their variables, DEATHS and TROUBLES, still work too.
-deaths: leader-failover
-troubles: voter-faults
 
 ##@ Benchmarks and packages
 

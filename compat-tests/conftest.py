@@ -6,7 +6,6 @@ among all its tests, so every test uses unique topic and group names.
 
 from __future__ import annotations
 
-import argparse
 import socket
 from collections.abc import Callable, Iterator
 from contextlib import closing
@@ -22,7 +21,6 @@ pytest.register_assert_rewrite("pykbroker_conformance.frame", "pykbroker_conform
 from pykbroker.client.settings import read_client_settings  # noqa: E402
 from pykbroker_conformance.brokers import PEERS  # noqa: E402
 from pykbroker_conformance.clients import drivers  # noqa: E402
-from pykbroker_conformance.former_names import serve_former_names  # noqa: E402
 from pykbroker_conformance.frame import known_failures, plugin, time_limits  # noqa: E402
 from pykbroker_conformance.frame.broker_info import Account, BrokerInfo, read_credentials  # noqa: E402
 from pykbroker_conformance.frame.cases import NotObservable  # noqa: E402
@@ -131,13 +129,11 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         metavar="N",
         help="number of leaders to kill in turn while clients run; requires --nodes 3",
     )
-    group.addoption("--deaths", dest="leader_kills", type=int, default=1, help=argparse.SUPPRESS)
     plugin.add_options(group)
     time_limits.add_options(group)
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    serve_former_names()
     config.pluginmanager.register(plugin, "conformance")
     time_limits.configure(config)
     is_main_process = not hasattr(config, "workerinput") and not config.getoption("collectonly")
@@ -302,8 +298,10 @@ def profile_brokers(
 
 
 @pytest.fixture
-def subject(request: pytest.FixtureRequest, running_broker_info: BrokerInfo, broker: Broker) -> BrokerInfo:
-    """Provide the fixture `broker_info` (frame/plugin.py), and make sure that the broker is running.
+def broker_info(
+    request: pytest.FixtureRequest, running_broker_info: BrokerInfo, broker: Broker
+) -> BrokerInfo:
+    """Return the facts about the broker under test, and make sure that the broker is running.
 
     A case with a profile gets another broker, if the suite can configure one.
     """
@@ -339,7 +337,7 @@ def own_broker(broker: Broker, request: pytest.FixtureRequest) -> BrokerProcess:
     if not isinstance(broker, BrokerProcess):
         pytest.skip(CANNOT_RESTART)
     if case_of(request.node) is not None:
-        request.getfixturevalue("subject")  # It starts the broker of the case's profile.
+        request.getfixturevalue("broker_info")  # It starts the broker of the case's profile.
     return request.node.stash.get(PROFILE_BROKER, broker)
 
 

@@ -20,7 +20,6 @@ from typing import Any
 
 import trio
 
-from wire.former_keywords import former_keywords
 from wire.schema import Message
 from zk import proto, schemas
 from zk.client_session import (
@@ -95,7 +94,6 @@ class ClientStore:
         ValueError: `servers` is malformed.
     """
 
-    @former_keywords(ticket="session_credentials")
     def __init__(
         self,
         servers: str,
@@ -185,7 +183,6 @@ class ClientStore:
     async def wait_closed(self) -> None:
         await self._link.ended.wait()
 
-    @former_keywords(act="callback")
     def on_handshake_closed(self, callback: Callable[[], object]) -> None:
         """Call `callback` whenever a server closes the connection during the handshake.
 
@@ -204,13 +201,6 @@ class ClientStore:
     def abandon_session(self) -> None:
         """Abandon the session and forget `last_zxid`, so that `renew` can use servers that have lost data."""
         self._link.abandon_session()
-
-    # The former names.
-    give_up = abandon_session
-    make_chroot = create_chroot
-    on_refusal = on_handshake_closed
-    ticket = session_credentials
-    trouble = connect_error
 
     async def renew(self) -> None:
         await self._link.renew()

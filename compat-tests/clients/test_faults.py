@@ -30,4 +30,4 @@ def test_an_order_arrives_once(client: str, client_names: Sequence[str]) -> None
     with Broker() as broker, ControlPort(broker) as control:
         done = subprocess.run([*command, control.url], capture_output=True, text=True, timeout=60)
         assert (done.stdout, done.returncode) == ("one book\n", 0), done.stderr
-        assert control.further.all() == {}
+        assert control.pool.all() == {}

@@ -14,7 +14,7 @@ import pytest
 from pykbroker_conformance.clients import old_libraries
 from pykbroker_conformance.clients.drivers.base import Driver, Message
 from pykbroker_conformance.clients.topics import MakeTopic, Names
-from pykbroker_conformance.frame.cases import NotServed
+from pykbroker_conformance.frame.cases import NotSupported
 from pykbroker_conformance.harness import rawwire
 from pykbroker_conformance.harness.fetched import Unavailable
 
@@ -35,7 +35,7 @@ HEADERS = (("h", b"x"),)
 def _old_versions_are_served(broker: Any) -> None:
     lowest, _ = rawwire.api_versions(broker.bootstrap)[1]
     if lowest:
-        raise NotServed(f"the broker does not advertise Fetch before v{lowest} (KIP-896)")
+        raise NotSupported(f"the broker does not advertise Fetch before v{lowest} (KIP-896)")
 
 
 @pytest.mark.parametrize("driver", ["confluent-kafka"], indirect=True)

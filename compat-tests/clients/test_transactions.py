@@ -10,7 +10,7 @@ from pykbroker_conformance.clients.drivers.base import BrokerError, Driver, Mess
 from pykbroker_conformance.clients.offsets import wait_committed
 from pykbroker_conformance.clients.topics import MakeTopic, Names
 from pykbroker_conformance.frame.broker_info import BrokerInfo
-from pykbroker_conformance.frame.cases import NotServed, api_name
+from pykbroker_conformance.frame.cases import NotSupported, api_name
 from pykbroker_conformance.frame.kafka import Kafka
 from wire.messages.add_offsets_to_txn import AddOffsetsToTxnRequest
 from wire.messages.add_partitions_to_txn import AddPartitionsToTxnRequest
@@ -33,7 +33,7 @@ FENCED = {47, 90, -144}
 def _transactions_are_served(broker_info: BrokerInfo, driver: Driver) -> None:
     for request in NEEDED:
         if request.key not in broker_info.announced:
-            raise NotServed(f"the broker does not advertise {api_name(request)}")
+            raise NotSupported(f"the broker does not advertise {api_name(request)}")
     driver.needs("transactions")
 
 

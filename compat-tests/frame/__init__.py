@@ -1,12 +1,11 @@
 """The framework of the conformance suite. ../README.md explains how to write a case."""
 
-from pykbroker_conformance.frame.broker_info import Account, BrokerInfo, Subject
+from pykbroker_conformance.frame.broker_info import Account, BrokerInfo
 from pykbroker_conformance.frame.brokers import Topic, eventually
 from pykbroker_conformance.frame.cases import (
     Case,
     Check,
     NotObservable,
-    NotServed,
     NotSupported,
     OtherLine,
     api_name,
@@ -16,9 +15,7 @@ from pykbroker_conformance.frame.connection import (
     Closed,
     Connection,
     InvalidResponse,
-    NoAnswer,
     NoResponse,
-    WrongAnswer,
 )
 from pykbroker_conformance.frame.kafka import EARLIEST, LATEST, Kafka, fetch_request, produce_request
 from pykbroker_conformance.frame.messages import all_requests, frame, make, message_of, response_of
@@ -38,14 +35,14 @@ from pykbroker_conformance.frame.needs import (
 )
 from pykbroker_conformance.frame.records import Codec, Record, batch, batches_in, now_ms, records_in
 from pykbroker_conformance.frame.routing import GROUP, SHARE, TRANSACTION
-from pykbroker_conformance.frame.security import AuthenticationFailed, LoginRefused
+from pykbroker_conformance.frame.security import AuthenticationFailed
 
 __all__ = [
     "AUTHORIZER", "EARLIEST", "GROUP", "LATEST", "SHARE", "TRANSACTION",
     "Account", "Alone", "AuthenticationFailed", "BrokerInfo", "Brokers", "Case", "Check", "Closed", "ClusterChanges",
     "Codec", "Connection", "Credentials", "Exclusive", "Feature", "InvalidResponse", "Kafka", "Kerberos", "Listener",
-    "LoginRefused", "Need", "NoAnswer", "NoResponse", "NotObservable", "NotServed", "NotSupported", "OtherLine", "Record",
-    "Setting", "Subject", "Topic", "Unset", "WrongAnswer",
+    "Need", "NoResponse", "NotObservable", "NotSupported", "OtherLine", "Record",
+    "Setting", "Topic", "Unset",
     "all_requests", "api_name", "batch", "batches_in", "case", "eventually", "fetch_request", "frame", "make", "message_of",
     "now_ms", "produce_request", "records_in", "response_of",
 ]  # fmt: skip

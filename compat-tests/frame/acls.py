@@ -132,9 +132,3 @@ def restricted(kafka: Kafka, *resources: tuple[int, str]) -> Iterator[None]:
     other_user = f"User:{kafka.name('somebody')}"
     with with_acls(kafka, *(acl(other_user, ALL, kind, name) for kind, name in resources)):
         yield
-
-
-# Former names, kept for third-party cases.
-THE_CLUSTER = CLUSTER_NAME
-found_acls = describe_acls
-closed = restricted

@@ -192,7 +192,3 @@ def _broker_of(kind: int, name: str, to: int | None = None) -> int | None:
     """Route a request for a broker's settings to that broker."""
     names_a_broker = kind in (BROKER, BROKER_LOGGER) and name.isdecimal()
     return int(name) if to is None and names_a_broker else to
-
-
-# Former name, kept for third-party cases.
-NOTHING_TO_SAY = OPERATIONS_OMITTED

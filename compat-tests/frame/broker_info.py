@@ -15,7 +15,6 @@ from pykbroker_conformance.frame.connection import Connection, Connector, Invali
 from pykbroker_conformance.frame.exchanges import Trace
 from pykbroker_conformance.frame.report.rerun import without_secrets
 from pykbroker_conformance.harness.rawwire import parse_address
-from wire.former_keywords import former_keywords
 from wire.messages.api_versions import ApiVersionsRequest
 from wire.messages.describe_configs import DescribeConfigsRequest, DescribeConfigsResource
 from wire.messages.metadata import MetadataRequest
@@ -205,17 +204,6 @@ class BrokerInfo:
         self.shared.clear()
         self.__dict__.pop("nodes", None)
 
-    moved = reset_after_restart  # The former name.
-
-    @property
-    def entrance(self) -> Connector | None:
-        """The former name of `connector`."""
-        return self.connector
-
-    @entrance.setter
-    def entrance(self, connector: Connector | None) -> None:
-        self.connector = connector
-
     def describe(self) -> None:
         """Complete `description` now, because the reports are written after the broker has stopped."""
         self.description |= {
@@ -248,10 +236,6 @@ class BrokerInfo:
     def number(self, name: str) -> int:
         """Return a numeric setting, which the case lists in its `needs`."""
         return int(self.settings[name] or "")
-
-
-BrokerInfo.__init__ = former_keywords(entrance="connector")(BrokerInfo.__init__)  # type: ignore[method-assign]
-Subject = BrokerInfo  # Former name, kept for third-party cases.
 
 
 def read_credentials(path: Path) -> tuple[dict[str, Account], str | None]:

@@ -28,7 +28,6 @@ from pykbroker_conformance.frame.security import Login, authenticate, tls_contex
 from pykbroker_conformance.frame.setup_steps import setup_step
 from pykbroker_conformance.harness.rawwire import parse_address
 from wire.errors import ErrorCode
-from wire.former_keywords import former_keywords
 from wire.messages.find_coordinator import FindCoordinatorRequest
 from wire.messages.metadata import MetadataRequest, MetadataRequestTopic
 from wire.schema import Message
@@ -52,7 +51,6 @@ class Topic(NamedTuple):
 class Brokers:
     """One case's connections to the broker or cluster under test."""
 
-    @former_keywords(subject="broker_info")
     def __init__(
         self,
         broker_info: BrokerInfo,
@@ -130,17 +128,6 @@ class Brokers:
         version = self.version(message_of(request)) if version is None else version
         connection = self._connection_to(self._address(request, to))
         return connection.request(request, version, timeout_s=timeout_s, client_id=client_id)
-
-    ask = request  # Former name, kept for third-party cases.
-
-    @property
-    def subject(self) -> BrokerInfo:
-        """The former name of `broker_info`."""
-        return self.broker_info
-
-    @subject.setter
-    def subject(self, broker_info: BrokerInfo) -> None:
-        self.broker_info = broker_info
 
     def connection(
         self, to: int | None = None, *, about: Any = None, timeout_s: float = DEFAULT_TIMEOUT_S
@@ -303,7 +290,3 @@ class Brokers:
         found = eventually(lambda: (node := find()) is not None and (node,))
         assert found
         return found[0]
-
-
-# Former name, kept for third-party cases.
-STARTING = COORDINATOR_NOT_READY

@@ -14,9 +14,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 import pytest
 
-from pykbroker_conformance.frame.former_differences import CURRENT_NAMES
 from pykbroker_conformance.frame.report import results
-from wire.former_keywords import former_keywords
 from wire.schema import Message, parse_versions
 
 if TYPE_CHECKING:
@@ -124,7 +122,6 @@ class Check(NamedTuple):
             return False
         return (self.version + zlib.crc32(function.encode())) % SAMPLE_INTERVAL != 0
 
-    @former_keywords(subject="broker_info")
     def resolve(self, broker_info: BrokerInfo) -> Check:
         """Return the check with a concrete version, or raise a skip exception if it cannot run on this broker."""
         case, api, version = self
@@ -200,7 +197,6 @@ def case(
     for api in (*apis, *also):
         if api.kind != "request":
             raise TypeError(f"a case takes requests, but {api.name} is a {api.kind}")
-    differs = differs and CURRENT_NAMES.get(differs, differs)
     declared = Case(
         apis=apis,
         versions=versions,
@@ -223,7 +219,3 @@ def case(
         return pytest.mark.case.with_args(declared)(function)
 
     return mark
-
-
-# Former name, kept for third-party cases.
-NotServed = NotSupported

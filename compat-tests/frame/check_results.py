@@ -13,7 +13,6 @@ import pytest
 from pykbroker_conformance.frame.cases import Case, api_name
 from pykbroker_conformance.frame.connection import Closed, InvalidResponse, NoResponse
 from pykbroker_conformance.frame.exchanges import Exchange
-from pykbroker_conformance.frame.former_differences import FORMER_NAMES
 from pykbroker_conformance.frame.histories import Mismatch
 from pykbroker_conformance.frame.kafka import Kafka
 from pykbroker_conformance.frame.messages import error_codes
@@ -124,7 +123,6 @@ def _add_description(result: Result, item: pytest.Item) -> None:
     result.why = case.why
     result.line = case.line
     result.difference = case.differs
-    result.differs = case.differs and FORMER_NAMES.get(case.differs, case.differs)
 
     # A skipped check has no resolved version, so the planned one is reported.
     resolved = getattr(item, "funcargs", {}).get("check")

@@ -24,7 +24,6 @@ from pykbroker_conformance.frame.messages import frame, message_of, parse_respon
 from pykbroker_conformance.frame.strict.codecs import Unreadable
 from pykbroker_conformance.frame.strict.responses import check_response
 from wire.errors import WireError
-from wire.former_keywords import former_keywords
 from wire.schema import Message
 
 RESPONSE_TIMEOUT_S = 15.0
@@ -62,7 +61,6 @@ class Connection:
     `guard` sees each request before it is sent, and may raise an exception instead.
     """
 
-    @former_keywords(entrance="connector")
     def __init__(
         self,
         address: tuple[str, int],
@@ -109,9 +107,6 @@ class Connection:
         self.send(request, version, correlation_id=correlation_id, client_id=client_id)
         return self.receive(timeout_s=timeout_s)
 
-    ask = request  # Former name, kept for third-party cases.
-
-    @former_keywords(answered="expects_response")
     def send(
         self,
         request: Any,
@@ -246,8 +241,3 @@ class Connection:
 
     def __exit__(self, *exc: object) -> None:
         self.close()
-
-
-# Former names, kept for third-party cases.
-NoAnswer = NoResponse
-WrongAnswer = InvalidResponse

@@ -108,7 +108,3 @@ def joined(kafka: Kafka, *topics: Topic, group: str | None = None, **options: An
 def described(kafka: Kafka, group: str) -> Any:
     (row,) = kafka.request(ConsumerGroupDescribeRequest(group_ids=[group])).groups
     return row
-
-
-# Former name, kept for third-party cases.
-NEW_GROUPS = CONSUMER_GROUPS

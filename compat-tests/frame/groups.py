@@ -337,7 +337,3 @@ def configure_group(kafka: Kafka, group: str, prefix: str, settings: dict[str, A
     resource = AlterConfigsResource(resource_type=GROUP_RESOURCE, resource_name=group, configs=configs)
     (row,) = kafka.request(IncrementalAlterConfigsRequest(resources=[resource])).responses
     assert row.error_code == 0, row.error_message
-
-
-# Former name, kept for third-party cases.
-HURRIED_MS = SHORT_REBALANCE_MS

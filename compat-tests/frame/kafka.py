@@ -129,8 +129,6 @@ class Kafka(Brokers):
             eventually(lambda index=index: self._offset(name, index, LATEST).error_code == 0)
         return Topic(name, bytes(topic_id), partitions)
 
-    wait_led = wait_for_leaders  # Former name, kept for third-party cases.
-
     def group(self, *, ready: bool = True) -> str:
         """Return a new group ID. With `ready`, wait until its coordinator has loaded."""
         group = self._coordinated("group", GROUP) if ready else self.name("group")

@@ -15,7 +15,6 @@ from pathlib import Path
 
 import pytest
 
-from pykbroker_conformance.former_cases import current_id
 from pykbroker_conformance.frame.report.results import (
     BLOCKED,
     FAIL,
@@ -28,7 +27,7 @@ from pykbroker_conformance.frame.report.results import (
 from pykbroker_conformance.frame.time_limits import SLOW_SIBLING
 from wire.text_encoding import decode_text
 
-NOT_RUN_PREFIXES = ("not run:", "not asked")  # The second is the former spelling.
+NOT_RUN_PREFIX = "not run:"
 FLAKY_PREFIX = "flaky:"
 REMINDER = " (if this passes, remove it from the known failures)"
 SLOW_S = 3.0  # A written file keeps a check that took longer from running.
@@ -45,7 +44,7 @@ def read(path: Path) -> dict[str, str]:
             continue
         if not reason.strip():
             raise ValueError(f"{path.name}: {name.strip()} has no reason")
-        known[current_id(name.strip().removeprefix("compat-tests/"))] = reason.strip()
+        known[name.strip().removeprefix("compat-tests/")] = reason.strip()
     return known
 
 
@@ -72,11 +71,11 @@ def _reason_to_list(check: Result) -> str | None:
     if check.verdict == KNOWN:
         return check.reason.removeprefix("[NOTRUN] ").removesuffix(REMINDER)
     if check.verdict == BLOCKED or (check.verdict == NOT_RUN and check.reason == SLOW_SIBLING):
-        return f"{NOT_RUN_PREFIXES[0]} {check.reason}"
+        return f"{NOT_RUN_PREFIX} {check.reason}"
     if check.verdict != FAIL or check.title == NOW_PASSES:
         return None
     would_delay_the_run = check.duration_s > SLOW_S or check.step
-    return f"{NOT_RUN_PREFIXES[0]} {check.title}" if would_delay_the_run else check.title
+    return f"{NOT_RUN_PREFIX} {check.title}" if would_delay_the_run else check.title
 
 
 def mark(items: list[pytest.Item], known: dict[str, str]) -> None:
@@ -85,7 +84,7 @@ def mark(items: list[pytest.Item], known: dict[str, str]) -> None:
         reason = known.get(name) or known.get(name.partition("[")[0])
         if reason is not None:
             text = reason + REMINDER
-            should_run = not reason.startswith(NOT_RUN_PREFIXES)
+            should_run = not reason.startswith(NOT_RUN_PREFIX)
             item.add_marker(
                 pytest.mark.xfail(reason=text, strict=not reason.startswith(FLAKY_PREFIX), run=should_run)
             )

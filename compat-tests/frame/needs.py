@@ -9,7 +9,6 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from pykbroker_conformance.frame.turns import can_take_turns
-from wire.former_keywords import former_keywords
 
 if TYPE_CHECKING:
     from pykbroker_conformance.frame.broker_info import BrokerInfo
@@ -21,12 +20,10 @@ SET_SOURCES = (2, 3, 4)  # The values of ConfigSource for dynamic and static bro
 
 
 class Need:
-    @former_keywords(subject="broker_info")
     def served(self, broker_info: BrokerInfo) -> bool:
         """Return whether the broker supports the feature at all."""
         return True
 
-    @former_keywords(subject="broker_info")
     def lack(self, broker_info: BrokerInfo) -> str | None:
         """Return why the precondition is not met, or None if it is."""
         return None
@@ -45,7 +42,6 @@ class Setting(Need):
     one_of: tuple[str, ...] = ()
     lists: str | None = None
 
-    @former_keywords(subject="broker_info")
     def lack(self, broker_info: BrokerInfo) -> str | None:
         value = broker_info.setting(self.name)
         if value is None or value == "":
@@ -67,7 +63,6 @@ class Unset(Need):
 
     name: str
 
-    @former_keywords(subject="broker_info")
     def lack(self, broker_info: BrokerInfo) -> str | None:
         config = broker_info.configs.get(self.name)
         if config is None:
@@ -78,7 +73,6 @@ class Unset(Need):
 class Exclusive(Need):
     """A broker that no other check or client uses at the same time, so that the case can change its behavior."""
 
-    @former_keywords(subject="broker_info")
     def lack(self, broker_info: BrokerInfo) -> str | None:
         if broker_info.is_exclusive:
             return None
@@ -88,7 +82,6 @@ class Exclusive(Need):
 class ClusterChanges(Need):
     """Permission to send requests that could change the whole cluster or an internal topic (foreign_changes.py)."""
 
-    @former_keywords(subject="broker_info")
     def lack(self, broker_info: BrokerInfo) -> str | None:
         return None if broker_info.allows_cluster_changes else NO_CLUSTER_CHANGES
 
@@ -96,7 +89,6 @@ class ClusterChanges(Need):
 class Alone(ClusterChanges):
     """Permission for cluster changes, and no other check at the same time (turns.py). Other clients may use the broker."""
 
-    @former_keywords(subject="broker_info")
     def lack(self, broker_info: BrokerInfo) -> str | None:
         if broker_info.is_exclusive or can_take_turns():
             return super().lack(broker_info)
@@ -110,7 +102,6 @@ class Feature(Need):
     name: str
     level: int = 1
 
-    @former_keywords(subject="broker_info")
     def served(self, broker_info: BrokerInfo) -> bool:
         return broker_info.features.get(self.name, 0) >= self.level
 
@@ -127,7 +118,6 @@ class Listener(Need):
 
     protocol: str
 
-    @former_keywords(subject="broker_info")
     def served(self, broker_info: BrokerInfo) -> bool:
         protocol_map = broker_info.setting("listener.security.protocol.map")
         protocols = {entry.rpartition(":")[2].strip().upper() for entry in (protocol_map or "").split(",")}
@@ -136,7 +126,6 @@ class Listener(Need):
     def __str__(self) -> str:
         return f"the security protocol {self.protocol}"
 
-    @former_keywords(subject="broker_info")
     def lack(self, broker_info: BrokerInfo) -> str | None:
         return (
             None
@@ -152,7 +141,6 @@ class Credentials(Need):
     mechanism: str
     user: str | None = None
 
-    @former_keywords(subject="broker_info")
     def lack(self, broker_info: BrokerInfo) -> str | None:
         for name, account in broker_info.accounts.items():
             if self.mechanism in account.mechanisms and self.user in (None, name):
@@ -163,7 +151,6 @@ class Credentials(Need):
 class Kerberos(Need):
     """A bootstrap listener that --command-config reaches with GSSAPI."""
 
-    @former_keywords(subject="broker_info")
     def lack(self, broker_info: BrokerInfo) -> str | None:
         client = broker_info.client_settings
         if client is not None and client.protocol.startswith("SASL") and client.mechanism == "GSSAPI":
@@ -178,7 +165,6 @@ class Brokers(Need):
     at_least: int = 1
     at_most: int | None = None
 
-    @former_keywords(subject="broker_info")
     def lack(self, broker_info: BrokerInfo) -> str | None:
         count = len(broker_info.nodes)
         if self.at_most is not None and count > self.at_most:

@@ -151,8 +151,3 @@ def _first(obj: Any, *names: str) -> Any:
         if value := getattr(obj, name, None):
             return value
     return None
-
-
-# Former names, kept for third-party cases.
-nowhere = unknown_topic
-asked = fetch_partition

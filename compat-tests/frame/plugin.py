@@ -14,7 +14,6 @@ from typing import Any
 
 import pytest
 
-from pykbroker_conformance.former_cases import former_id
 from pykbroker_conformance.frame import known_failures
 from pykbroker_conformance.frame.broker_info import BrokerInfo
 from pykbroker_conformance.frame.cases import Case, Check
@@ -91,9 +90,7 @@ def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
         checks = list(marker.args[0].checks())
         samples_versions = metafunc.config.getoption("--case-versions", "all") == "some"
         if samples_versions and "behaviour" in metafunc.module.__name__:
-            # Renaming a case must not change its versions, which known-failures files list.
-            name = former_id(metafunc.definition.nodeid).rpartition("::")[2]
-            checks = [check for check in checks if not check.is_between(name)]
+            checks = [check for check in checks if not check.is_between(metafunc.definition.name)]
         metafunc.parametrize("check", checks, indirect=True, ids=[check.id for check in checks])
 
 
@@ -104,20 +101,11 @@ def _runs_on_any_broker(item: pytest.Item, case: Case) -> bool:
 
 
 def pytest_itemcollected(item: pytest.Item) -> None:
-    """Let `-k` match a case's profile, `needs_nothing`, and the former names of the case and its file."""
+    """Let `-k` match a case's profile, and `needs_nothing`."""
     if (case := case_of(item)) is not None and case.profile:
         item.extra_keyword_matches.add(f"profile_{case.profile}")
     if case is not None and _runs_on_any_broker(item, case):
         item.extra_keyword_matches.add("needs_nothing")
-    if (former := former_id(item.nodeid)) != item.nodeid:
-        file, _, name = former.partition("::")
-        item.extra_keyword_matches.update((Path(file).name, name))
-
-
-@pytest.fixture
-def broker_info(subject: BrokerInfo) -> BrokerInfo:
-    """Return the facts about the broker under test. A conftest.py provides them under the former name."""
-    return subject
 
 
 @pytest.fixture
@@ -142,7 +130,7 @@ def api(check: Check) -> Message | None:
 
 @pytest.fixture
 def kafka(check: Check, broker_info: BrokerInfo, request: pytest.FixtureRequest) -> Iterator[Kafka]:
-    client = Kafka(broker_info, check, number=zlib.crc32(former_id(request.node.nodeid).encode()))
+    client = Kafka(broker_info, check, number=zlib.crc32(request.node.nodeid.encode()))
     yield client
     client.close()
 
@@ -186,7 +174,7 @@ def _named(code: object) -> str:
 
 
 # --- the results of a run
-BROKER_INFO = SUBJECT = pytest.StashKey[BrokerInfo]()  # The second is the former name.
+BROKER_INFO = pytest.StashKey[BrokerInfo]()
 BROKER_REPORTED = pytest.StashKey[bool]()
 
 

@@ -70,9 +70,3 @@ class Exchange:
         signature = hmac.digest(hashlib.sha256(key).digest(), signed, "sha256")
         proof = bytes(a ^ b for a, b in zip(key, signature, strict=True))
         return f"{bare},p={base64.b64encode(proof).decode()}".encode()
-
-
-# Former names, kept for third-party cases.
-greeted = after_handshake
-logged_in = authenticated
-works = is_authenticated

@@ -113,7 +113,3 @@ def scram(connection: Connection, login: Login) -> Any:
     expected = hmac.digest(hmac.digest(salted, b"Server Key", name), signed, name)
     assert response.auth_bytes == b"v=" + base64.b64encode(expected), "the server's signature is wrong"
     return response
-
-
-# Former name, kept for third-party cases.
-LoginRefused = AuthenticationFailed

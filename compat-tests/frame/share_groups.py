@@ -39,7 +39,6 @@ OPEN = 0
 CLOSE = -1
 
 GAP, ACCEPT, RELEASE, REJECT, RENEW = range(5)
-GROUP_RESOURCE = groups.GROUP_RESOURCE  # Kept for third-party cases.
 INTERVAL_MS = 7000  # Differs from the default, and is within every broker's bounds.
 APPLIES_INTERVAL = "applies share.heartbeat.interval.ms"  # A key of BrokerInfo.shared.
 FIRST_PROBE_TIMEOUT_S = 10.0

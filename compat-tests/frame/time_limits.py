@@ -7,7 +7,6 @@ for the same thing.
 from __future__ import annotations
 
 import _thread
-import argparse
 import signal
 import threading
 import time
@@ -29,7 +28,6 @@ def add_options(group: pytest.OptionGroup) -> None:
         metavar="SECONDS",
         help="fail a check after this time, and skip the other versions of a case that failed slowly",
     )
-    group.addoption("--hasty", dest="check_timeout", type=float, help=argparse.SUPPRESS)
     group.addoption(
         "--minutes", type=float, metavar="MINUTES", help="skip the checks that have not started by then"
     )

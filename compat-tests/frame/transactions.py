@@ -326,7 +326,3 @@ def active_producers(kafka: Kafka, topic: Topic, partition: int = 0) -> dict[int
     row = kafka.request(request).topics[0].partitions[0]
     assert row.error_code == 0, f"DescribeProducers: {ErrorCode(row.error_code)!r}"
     return {state.producer_id: state for state in row.active_producers}
-
-
-# Former name, kept for third-party cases.
-refusal = rejection_code

@@ -14,14 +14,6 @@ from pykbroker.installation.manual_pages import PAGES_OUTSIDE_DOCS, manual_root
 from pykbroker.text.words import closest_name
 
 INDEX = "README"
-# Patterns of former anchors, and the sections into which those were merged.
-MERGED_SECTIONS = {
-    r"upgrade-to-\d+": "upgrade-from-an-older-version",
-    r"add-voters|remove-voters|replace-a-voter": "add-remove-or-replace-voters",
-    r"test-an-application|test-your-own-broker": "test-with-pykbroker",
-    r"run-a-broker|run-a-cluster|find-a-problem|understand-the-guarantees": "operate-pykbroker",
-    r"work-on-pykbroker": "internals",
-}
 
 
 @command(
@@ -70,20 +62,10 @@ def find_page(name: str) -> Path:
 
 
 def find_section(file: Path, anchor: str, page: str) -> str:
-    """Return the text of a page's section, or raise CommandError.
-
-    Messages and runbooks keep naming a section after it has moved. So a section that its page lacks is taken from the
-    only page that has it.
-    """
+    """Return the text of a page's section, or raise CommandError."""
     own = sections(file)
     if anchor in own:
         return own[anchor]
-    current = next((new for old, new in MERGED_SECTIONS.items() if re.fullmatch(old, anchor)), anchor)
-    root = manual_root()
-    pages = [*(root / "docs").rglob("*.md"), *(root / path for path in PAGES_OUTSIDE_DOCS.values())]
-    found = [text for each in pages if (text := sections(each).get(current))]
-    if len(found) == 1:
-        return found[0]
     names = ", ".join(list(own)[1:])
     raise CommandError(f"the page {page} has no section {anchor}; it has {names}", exit_code=2)
 

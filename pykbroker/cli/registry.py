@@ -49,7 +49,6 @@ def registry(
         "FILE", "Serve HTTPS with the certificate and key in this PEM file."
     ),
     no_authentication: bool = flag("Accept anonymous clients even if --command-config uses SASL."),
-    no_login: bool = flag(hidden=True),  # the former name of --no-authentication
     ready_fd: int | None = READY_FD,
     log_level: str = option("LEVEL", shown_default="info", choices=LEVELS),
     bootstrap_server: str | None = option("HOST:PORT", "Any broker of the cluster. [127.0.0.1:9092]"),
@@ -66,7 +65,7 @@ def registry(
         port,
         advertise,
         tls_certificate,
-        no_authentication or no_login,
+        no_authentication,
         bootstrap_server,
         client,
     )

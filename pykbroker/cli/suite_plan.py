@@ -101,9 +101,6 @@ class SuitePlan(Options):
     timeout: float = option(
         "SECONDS", "The time limit of each check.", shown_default=30.0, type=click.FloatRange(min=1)
     )
-    patience: float | None = option(
-        "SECONDS", hidden=True, type=click.FloatRange(min=1)
-    )  # the former name of --timeout
     faults: bool = flag(
         "With --start, instead of the cases, run stock clients while nodes are killed, stopped and paused, and check for"
         " lost, duplicated and reordered records. --only then selects workloads."

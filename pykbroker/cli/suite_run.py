@@ -28,7 +28,6 @@ from pykbroker.processes.programs import split_command
 from pykbroker.text.addresses import format_address, parse_host_port
 from pykbroker.text.files import read_text
 from pykbroker.text.words import parse_list
-from pykbroker_conformance.former_cases import current_id
 from wire.messages.metadata import MetadataRequest
 
 if TYPE_CHECKING:
@@ -130,10 +129,10 @@ def select_cases(plan: SuitePlan, suite: Path) -> Iterator[str]:
 
 
 def case_path(case: str, suite: Path) -> str:
-    """Resolve a case name from a report, which may be a former name and omit the common parent directories."""
+    """Resolve a case name from a report, which may omit the common parent directories."""
     name = case.removeprefix("compat-tests/")
     for folder in ("", f"{CASES}/", f"{BEHAVIOUR}/"):
-        path = current_id(f"{folder}{name}")
+        path = f"{folder}{name}"
         if name.partition("::")[0] and (suite / path.partition("::")[0]).exists():
             return path
     raise CommandError(f"the suite has no {case!r}; a case is named FILE::TEST, as in reports", USAGE_ERROR)
@@ -171,7 +170,7 @@ def pytest_arguments(plan: SuitePlan, suite: Path, chosen: Sequence[str]) -> lis
         "--nodes": plan.nodes,
         "--write-known-failures": plan.write_known_failures,
         "--bootstrap": None if plan.start else plan.address,
-        "--check-timeout": plan.patience or plan.timeout,
+        "--check-timeout": plan.timeout,
         "--clients": plan.clients,
         "--case-versions": "some" if plan.quick else None,
         "--command-config": plan.command_config,

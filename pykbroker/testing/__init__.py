@@ -5,7 +5,6 @@ The classes are imported on first use, because pytest loads this package in ever
 
 from __future__ import annotations
 
-import os
 from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
@@ -28,8 +27,6 @@ if TYPE_CHECKING:
     from pykbroker.testing.hosting.supervisor import BrokerDownError
     from pykbroker.testing.mistakes import KafkaTestWarning
     from pykbroker.testing.requests import Request, Requests
-
-__path__.append(os.path.join(__path__[0], "former_modules"))
 
 __all__ = [
     "ActiveFault",

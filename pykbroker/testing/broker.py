@@ -385,8 +385,6 @@ class Broker(DataApi):
         image = self._server.metadata.image.partition(topic, partition)
         return None if image is None or image.leader < 0 else image.leader
 
-    leader_of = leader_id  # The former name.
-
     def kill(self) -> ActiveFault:
         """Kill the broker as `kill -9` would. Removing the returned fault starts it again.
 

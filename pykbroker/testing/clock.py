@@ -145,8 +145,6 @@ class VirtualClock:
         other._rng = random.Random(seed)
         return other
 
-    with_dice = with_seed  # The former name.
-
     def advance(self, seconds: float) -> None:
         """Advance the time without waiting for what becomes due. Call it in Trio's thread."""
         self.for_trio.jump(seconds)

@@ -44,7 +44,7 @@ class Filter:
     def matches(self, request: Request) -> bool:
         if self.api is not None and self.api != request.api:
             return False
-        if not matches_client(self.client_id, request.client_id):
+        if self.client_id not in (None, request.client_id):
             return False
         if self.group is not None and self.group not in request.groups:
             return False
@@ -63,18 +63,6 @@ class Filter:
         matches_topic = self.topic in (None, place.topic)
         matches_index = self.partition is None or place.partition in (None, self.partition)
         return matches_topic and matches_index
-
-    # The former names.
-    takes = matches
-    chooses = matches_partition
-    has_place = has_topic_or_partition
-
-
-def matches_client(selected: str | None, client_id: str | None) -> bool:
-    """Return whether a client is selected. A broker also matches its ID without the marker, as pykbroker 1.0 sent it."""
-    if selected in (None, client_id):
-        return True
-    return is_broker_client(client_id) and selected == str(client_id).replace("pykbroker.internal-", "", 1)
 
 
 def make_filter(api: str | None, **filters: Any) -> Filter:
@@ -178,8 +166,6 @@ class Request:
     def topic_partitions(self) -> list[NamedPartition]:
         """The (topic, partition) pairs that the request names. The partition is None if it names only a topic."""
         return list(named_resources.named_partitions(self.body, self._names))
-
-    places = topic_partitions  # The former name.
 
     @property
     def topics(self) -> list[str]:

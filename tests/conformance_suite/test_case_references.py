@@ -9,7 +9,6 @@ from pathlib import Path
 
 import pytest
 
-from pykbroker_conformance.frame.former_differences import CURRENT_NAMES
 from tests.support.paths import ROOT
 
 COMPAT = ROOT / "compat-tests"
@@ -44,12 +43,6 @@ def test_every_difference_that_a_case_names_is_explained() -> None:
     }
     explained = set(re.findall(r"^\| ([a-z0-9-]+) \|", (ROOT / "docs" / "differences.md").read_text(), re.M))
     assert named <= explained
-
-
-def test_former_names_of_differences_lead_to_rows() -> None:
-    rows = set(re.findall(r"^\| ([a-z0-9-]+) \|", (ROOT / "docs" / "differences.md").read_text(), re.M))
-    assert set(CURRENT_NAMES.values()) <= rows
-    assert not rows & CURRENT_NAMES.keys()
 
 
 def test_every_known_failure_is_a_case_and_has_a_reason() -> None:

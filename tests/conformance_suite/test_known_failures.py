@@ -8,6 +8,7 @@ import sys
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
@@ -61,3 +62,10 @@ def test_line_that_matches_no_check_is_reported(tmp_path: Path, options: list[st
         )
     assert set(re.findall(r"the known failure (\S+) matches no check", done.stderr)) == unmatched
     assert done.returncode == 0, done.stdout
+
+
+@pytest.mark.parametrize(("reason", "runs"), [("not run: hangs", False), ("wrong", True)])
+def test_reason_can_skip_the_check(reason: str, runs: bool) -> None:
+    item = Mock(nodeid="a.py::test_x[v1]")
+    mark([item], {"a.py::test_x": reason})
+    assert item.add_marker.call_args.args[0].kwargs["run"] is runs

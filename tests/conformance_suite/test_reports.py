@@ -29,7 +29,7 @@ def pytest_configure(config):
     config.pluginmanager.register(plugin, "conformance")
 
 @pytest.fixture(scope="session")
-def subject(pytestconfig):
+def broker_info(pytestconfig):
     made = BrokerInfo("127.0.0.1:1", "planned")
     facts = dict(announced={{1: (4, 6), 3: (0, 1)}}, features={{}}, nodes={{7: ("127.0.0.1", 1)}}, settings={{}}, line="4.x")
     made.__dict__.update(facts)

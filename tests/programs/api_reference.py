@@ -4,7 +4,7 @@
     python -m tests.programs.api_reference wire > docs/generated/wire-api.md
     python -m tests.programs.api_reference zk > docs/generated/zk-api.md
 
-It omits former names, and members whose docstring contains Sphinx's marker `:meta private:`.
+It omits the members whose docstring contains Sphinx's marker `:meta private:`.
 """
 
 from __future__ import annotations

@@ -18,7 +18,6 @@ from unittest import TestCase
 import pytest
 
 from pykbroker.testing import Broker, Cluster, ControlPort, Fault, KafkaMixin, Request, StoredRecord
-from pykbroker.testing.control_port.control import Control
 
 
 @pytest.fixture
@@ -43,12 +42,6 @@ def test_orders(kafka_broker: Broker, kafka_cluster: Cluster, kafka_topic: str) 
     assert_type(kafka_cluster.leader("orders"), Broker)
     with ControlPort(kafka_broker) as control:
         assert_type(control.url, str)
-
-
-def test_former_names(kafka_broker: Broker) -> None:
-    assert_type(kafka_broker.faults.on().delay_answer(seconds=1), Fault)
-    assert_type(kafka_broker.requests[0].places[0].topic, str)
-    assert_type(Control(kafka_broker), ControlPort)
 
 
 class OrderTest(KafkaMixin, TestCase):

@@ -12,7 +12,6 @@ from dataclasses import dataclass, field
 from itertools import groupby
 from typing import Any
 
-from pykbroker_conformance.former_cases import current_id
 from pykbroker_conformance.frame.report.findings import RAN, versions
 from pykbroker_conformance.frame.report.results import (
     BLOCKED,
@@ -112,7 +111,7 @@ class Run:
             checks,
             report.get("unavailable"),
             report.get("runs", 1),
-            tuple(map(current_id, report.get("unsteady", ()))),
+            tuple(report.get("unsteady", ())),
             report.get("suite_version", "unknown"),
         )
 
@@ -251,9 +250,9 @@ def _features(run: Run) -> dict[tuple[str, str], str]:
 
 
 def _read_check(check: dict[str, Any]) -> Result:
-    fields = {key: value for key, value in check.items() if key != "current_id"}
+    fields = {key: value for key, value in check.items() if key in Result.__dataclass_fields__}
     verdict = FAIL if check["verdict"] == BLOCKED else check["verdict"]
-    return Result(**fields | {"id": current_id(check["id"]), "verdict": verdict})
+    return Result(**fields | {"id": check.get("current_id", check["id"]), "verdict": verdict})
 
 
 def _feature_rows(entries: Sequence[Entry]) -> list[str]:

@@ -64,7 +64,6 @@ class Result:
     expected: str = ""  # The case's docstring.
     why: str = ""
     line: str | None = None
-    differs: str | None = None  # `difference` under its former name, if it has one.
     reason: str = ""  # The failure message, or why the check was skipped.
     statement: str = ""  # The source statement that failed.
     ended: str = ""  # How the broker exited, if it did during the check.

@@ -5,26 +5,19 @@ from __future__ import annotations
 import json
 from pathlib import Path
 
-from pykbroker_conformance.former_cases import former_id
 from pykbroker_conformance.frame.report.results import Results
 
 
 def write_json(results: Results, path: Path) -> None:
-    """Write the JSON report. It has fewer "checks" than "collected" if the run was interrupted.
-
-    Programs compare reports by "id", so a renamed case keeps its former one there.
-    """
+    """Write the JSON report. It has fewer "checks" than "collected" if the run was interrupted."""
     data = {
         "date": results.date,
         "duration_s": round(results.duration_s, 1),
         "broker": results.broker,
         "counts": results.counts(),
         "collected": results.collected,
-        "running_when_unreachable": [former_id(check) for check in results.suspects],
-        "checks": [
-            result.as_dict() | {"id": former_id(result.id), "current_id": result.id}
-            for result in results.checks.values()
-        ],
+        "running_when_unreachable": [*results.suspects],
+        "checks": [result.as_dict() | {"current_id": result.id} for result in results.checks.values()],
     }
     path.write_text(json.dumps(data, indent=1) + "\n")
 

@@ -47,7 +47,7 @@ class ControlPort:
     """
 
     def __init__(self, broker: Broker | None, port: int = 0, host: str = LOCALHOST) -> None:
-        self.pool = self.further = BrokerPool()  # `further` is the former name.
+        self.pool = BrokerPool()
         try:
             self._port = LazyPort(
                 host,
@@ -85,9 +85,6 @@ class ControlPort:
 
     def __exit__(self, *_: object) -> None:
         self.close()
-
-
-Control = ControlPort  # The former name.
 
 
 class ControlServer(WebServer):

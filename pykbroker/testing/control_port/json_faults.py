@@ -13,9 +13,9 @@ from dataclasses import asdict
 from inspect import Parameter, getdoc, signature
 from typing import TYPE_CHECKING, Any
 
-from pykbroker.testing.fault_injection.broker_faults import BROKER_FAULTS, FORMER_BROKER_FAULTS
+from pykbroker.testing.fault_injection.broker_faults import BROKER_FAULTS
 from pykbroker.testing.fault_injection.faults import ActiveFault, Fault, Faults
-from pykbroker.testing.fault_injection.request_faults import FORMER_REQUEST_FAULTS, REQUEST_FAULTS
+from pykbroker.testing.fault_injection.request_faults import REQUEST_FAULTS
 from pykbroker.text.words import parse_bool
 
 if TYPE_CHECKING:
@@ -40,9 +40,9 @@ def add(faults: Faults, kind: str, given: Mapping[str, Any]) -> ActiveFault | No
 
     `given` holds the arguments of both calls, and numbers may be strings. A ValueError says which argument is wrong.
     """
-    if method := BROKER_FAULTS.get(kind) or FORMER_BROKER_FAULTS.get(kind):
+    if method := BROKER_FAULTS.get(kind):
         return method(faults, **check_arguments(kind, given, parameters(method)))  # type: ignore[no-any-return]
-    method = REQUEST_FAULTS.get(kind) or FORMER_REQUEST_FAULTS.get(kind)
+    method = REQUEST_FAULTS.get(kind)
     if method is None:
         raise ValueError(
             f"{kind!r} is not a kind of fault; the kinds are {', '.join([*REQUEST_FAULTS, *BROKER_FAULTS])}"

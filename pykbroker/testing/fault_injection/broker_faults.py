@@ -26,7 +26,6 @@ from pykbroker.testing.data.propagation import wait_until_settled
 from pykbroker.testing.hosting.supervisor import Supervisor
 from pykbroker.testing.mistakes import FinalChecks
 from pykbroker.testing.patches import suspend_patches
-from pykbroker.testing.requests import matches_client
 
 if TYPE_CHECKING:
     from pykbroker.assembly.broker import Broker as Server
@@ -262,24 +261,9 @@ class BrokerFaults:
     @broker_fault
     def registry_hangs(self, method: str | None = None) -> ActiveFault:
         """Hold the schema registry's requests, or those with one HTTP method, until the fault is removed."""
-        return self._hold_registry("registry_hangs", method)
-
-    def _hold_registry(self, kind: str, method: str | None) -> ActiveFault:
         from pykbroker.testing.hosting.schema_registry import RegistryFault  # noqa: PLC0415
 
-        return self._add_registry_fault(kind, RegistryFault(method, None, None), method=method)
-
-    def registry_holds(self, method: str | None = None) -> ActiveFault:
-        """The former name of `registry_hangs`.
-
-        :meta private:
-        """
-        return self._hold_registry("registry_holds", method)
-
-    meet_registry = apply_to_registry  # The former name.
-
-
-FORMER_BROKER_FAULTS: dict[str, Callable[..., Any]] = {"registry_holds": BrokerFaults.registry_holds}
+        return self._add_registry_fault("registry_hangs", RegistryFault(method, None, None), method=method)
 
 
 async def disconnect(supervisor: Supervisor, client_id: str | None) -> int:
@@ -287,7 +271,7 @@ async def disconnect(supervisor: Supervisor, client_id: str | None) -> int:
     for listener in supervisor.server.ports.listeners:
         for connection in list(listener.connections):
             context = connection.context
-            if matches_client(client_id, None if context is None else context.client_id):
+            if client_id in (None, None if context is None else context.client_id):
                 connection.close()
                 closed += 1
     return closed

@@ -36,11 +36,9 @@ from pykbroker.testing.requests import (
     Request,
     Requests,
     make_filter,
-    matches_client,
 )
 from pykbroker.testing.topic_names import TopicNameVersions
 from wire.contents import errors_in
-from wire.former_keywords import former_keywords
 
 NO_MATCH = "no request of a client matched it, and methods such as produce() send no requests"
 NO_EFFECT_REASONS = {
@@ -86,9 +84,6 @@ class ActiveFault:
     def __repr__(self) -> str:
         details = "".join(f" {name}={value}" for name, value in self.details.items())
         return f"<fault {self.id}: {self.kind}{details}>"
-
-
-Condition = ActiveFault  # The former name.
 
 
 class Fault(ActiveFault):
@@ -139,8 +134,6 @@ class Fault(ActiveFault):
             self.hits += 1
             return True
 
-    takes = matches  # The former name.
-
     def may_match(self, api: str, client_id: str | None) -> bool:
         """Return whether the fault can apply to a request with this header.
 
@@ -150,11 +143,10 @@ class Fault(ActiveFault):
         return (
             (on.apis is None or api in on.apis)
             and on.filter.api in (None, api)
-            and matches_client(on.filter.client_id, client_id)
+            and on.filter.client_id in (None, client_id)
             and (on.times is None or self.hits < on.times)
         )
 
-    @former_keywords(go_on="call_next")
     async def act(self, ctx: Context, bound: BoundApi, call_next: CallNext, request: Any) -> Any:
         """Handle a request under this fault.
 
@@ -367,8 +359,6 @@ class Faults(BrokerFaults):
             return call_next(request)
 
         return Hooks(handle_with_faults, diverts, record, record_errors)
-
-    around = wrap_handler  # The former name.
 
     def _faults_of(self, ctx: Context) -> tuple[Fault, ...]:
         """Return the request faults that a client is subject to."""

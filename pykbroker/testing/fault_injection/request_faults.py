@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from functools import wraps
-from inspect import signature, unwrap
-from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, TypeVar, cast
+from inspect import signature
+from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec
 
 from pykbroker.testing.arguments import check_amount
 from pykbroker.testing.fault_injection import request_actions
@@ -17,30 +17,16 @@ if TYPE_CHECKING:
     from pykbroker.testing.fault_injection.faults import Fault, Faults
 
 P = ParamSpec("P")
-M = TypeVar("M", bound=Callable[..., Any])
 
 
 REQUEST_FAULTS: dict[str, Callable[..., Any]] = {}
 """The methods of `RequestSelector` that add a fault, by name."""
-FORMER_REQUEST_FAULTS: dict[str, Callable[..., Any]] = {}
 
 
 def request_fault(
     make: Callable[Concatenate[RequestSelector, P], Action],
 ) -> Callable[Concatenate[RequestSelector, P], Fault]:
     """Turn a method that returns an action into one that adds a fault with that action."""
-    method = adding_fault(make.__name__, make)
-    REQUEST_FAULTS[make.__name__] = method
-    return method
-
-
-def former_name(name: str, method: M) -> M:
-    """Return `method` under a former name. Its faults report that name as their kind, because programs compare it."""
-    FORMER_REQUEST_FAULTS[name] = adding_fault(name, unwrap(method))
-    return cast("M", FORMER_REQUEST_FAULTS[name])
-
-
-def adding_fault(kind: str, make: Callable[..., Action]) -> Callable[..., Fault]:
     parameters = signature(make)
 
     @wraps(make)
@@ -52,8 +38,9 @@ def adding_fault(kind: str, make: Callable[..., Action]) -> Callable[..., Fault]
             raise error.with_traceback(None) from None
         given = parameters.bind(self, *arguments, **keywords).arguments
         del given["self"]
-        return self.faults.add(kind, given, self, action)
+        return self.faults.add(make.__name__, given, self, action)
 
+    REQUEST_FAULTS[make.__name__] = method
     return method
 
 
@@ -105,7 +92,7 @@ class RequestSelector:
         seed: int,
     ) -> None:
         self.faults = faults
-        self.filter = self.about = request_filter  # `about` is the former name.
+        self.filter = request_filter
         self.nth = nth
         self.times = times
         self.probability = probability
@@ -225,13 +212,3 @@ class RequestSelector:
         """Change one byte of the fetched records, so that their CRC check fails."""
         self._restrict_to("Fetch")
         return request_actions.corrupt
-
-    cut = former_name("cut", close_connection)
-    cut_after = former_name("cut_after", close_connection_after)
-    delay_answer = former_name("delay_answer", delay_response)
-    silence = former_name("silence", blackhole)
-    silence_after = former_name("silence_after", blackhole_after)
-    truncate = former_name("truncate", truncate_response)
-
-
-On = RequestSelector  # The former name.

@@ -65,10 +65,5 @@ class Client(trio.abc.AsyncResource):
         request, _ = messages(api)
         await self._stream.send_all(self._side.encode_request(request, version, request(**fields)))
 
-    # The former names.
-    ask = request
-    tell = send
-    answer = receive
-
     async def aclose(self) -> None:
         await self._stream.aclose()

@@ -208,8 +208,6 @@ class MemoryDisk:
         disk.fsyncs = 0
         return disk
 
-    holding = from_contents  # The former name.
-
     def is_synced(self, path: str) -> bool:
         """Return whether a file's content would survive a crash, ignoring an unsynced truncation.
 
@@ -228,11 +226,8 @@ class MemoryDisk:
             return wanted
         return max(min(wanted, self.capacity - self.used_bytes), 0)
 
-    def after_crash(
-        self, rng: random.Random | None = None, *, dice: random.Random | None = None
-    ) -> MemoryDisk:
-        """Return the disk as a crash would leave it. Without `rng`, only synced data survives. `dice` is its former name."""
-        rng = rng or dice
+    def after_crash(self, rng: random.Random | None = None) -> MemoryDisk:
+        """Return the disk as a crash would leave it. Without `rng`, only synced data survives."""
         names = copy(self._synced)
         kept = rng.randint(0, len(self._changes)) if rng is not None else 0
         for change, arguments in self._changes[:kept]:

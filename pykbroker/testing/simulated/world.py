@@ -99,11 +99,11 @@ class Host:
         self.owner.network.host(self.name).crash()
         self._boot(self.disk.after_kill() if disk is None else disk.after_kill())
 
-    def crash(self, rng: random.Random | None = None, *, dice: random.Random | None = None) -> None:
-        """Simulate a power failure and a reboot. Without `rng`, only synced data survives. `dice` is its former name."""
+    def crash(self, rng: random.Random | None = None) -> None:
+        """Simulate a power failure and a reboot. Without `rng`, only synced data survives."""
         self._crashes += 1
         self.owner.network.host(self.name).crash()
-        self._boot(self.disk.after_crash(rng or dice))
+        self._boot(self.disk.after_crash(rng))
 
 
 class ThreadRandom(threading.local):

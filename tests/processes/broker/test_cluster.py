@@ -30,7 +30,7 @@ def process_name(pid: str) -> str:
 
 def test_empty_broker_gets_the_cluster_id_from_the_other_log_directories() -> None:
     """If the metadata is lost as well, the broker would otherwise create a new cluster."""
-    disk = MemoryDisk.holding({"/data/1/log/meta.properties": format_meta_properties(1, "ours")})
+    disk = MemoryDisk.from_contents({"/data/1/log/meta.properties": format_meta_properties(1, "ours")})
     assert known_cluster_id(disk, "/data", 3) == ["pykbroker.cluster.id=ours"]
     assert known_cluster_id(disk, "/new", 3) == []
 

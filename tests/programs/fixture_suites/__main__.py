@@ -66,7 +66,6 @@ def main() -> int:
     )
     parser.add_argument("--suites", type=int, default=200, help="the number of distinct suites")
     parser.add_argument("--seed", type=int, default=1)
-    parser.add_argument("--old-api", action="store_true", help="use only what version 1.2.0 has")
     options = parser.parse_args()
     campaign = Campaign()
 
@@ -78,7 +77,7 @@ def main() -> int:
         phases=[Phase.generate],
         suppress_health_check=list(HealthCheck),
     )
-    @given(suites(new_features=not options.old_api))
+    @given(suites())
     def draw(suite: Suite) -> None:
         drawn[suite] = None
 

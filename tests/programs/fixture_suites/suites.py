@@ -92,10 +92,9 @@ def actions(kinds: list[str]) -> st.SearchStrategy[tuple[Action, ...]]:
 
 
 @st.composite
-def suites(draw: st.DrawFn, *, new_features: bool = True) -> Suite:
-    """Draw a suite. Without `new_features`, it uses only what version 1.2.0 has."""
+def suites(draw: st.DrawFn) -> Suite:
     is_careless = not draw(one_in(2))  # The others leave the broker few reasons to differ from the model.
-    declares, exports, always_resets = (new_features and draw(one_in(count)) for count in (2, 4, 4))
+    declares, exports, always_resets = (draw(one_in(count)) for count in (2, 4, 4))
     wide_access = [SESSION, ADDRESS, DYNAMIC_SESSION] + [EXPORTED] * exports
     narrow_access = [BROKER, BROKER, *wide_access] + [DYNAMIC_BROKER] * 3 * is_careless
     wide_kinds = ["create", "produce", "alter", "add user", "consume"] + ["forget consumer"] * is_careless

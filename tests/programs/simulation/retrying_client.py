@@ -60,9 +60,9 @@ class RetryingClient:
                     self._reached[broker_id] = int(stream.transport.peer_host.removeprefix("b"))
                     client = self._streams[broker_id] = Client(stream)
                 for fields in requests:
-                    await client.tell(api, version, **fields)
+                    await client.send(api, version, **fields)
                 while reads_responses and len(responses) < len(requests):
-                    responses.append(await client.answer(api, version))
+                    responses.append(await client.receive(api, version))
                 # A connection that a stale name has led to another broker would otherwise stay there permanently.
                 if reads_responses and self._reached[broker_id] == broker_id:
                     return responses

@@ -1,39 +1,31 @@
-"""List the public interface of the pykbroker on the import path, one name per line.
+"""List the public interface of this checkout, one name per line.
 
-    PYTHONPATH=CHECKOUT python tests/repository/public_api/record.py CHECKOUT > tests/repository/public_api/COMMIT.txt
+    python tests/repository/public_api/record.py > build/names.txt
 
-It omits the names that an existing list has, hidden options, and members marked `:meta private:`. The script must keep
-working with every promised commit, so it tries their different module layouts.
+It prints the names that promised.txt lacks, without hidden options and members marked `:meta private:`.
 """
 
 from __future__ import annotations
 
 import ast
 import inspect
-import sys
 import textwrap
 from collections.abc import Iterator
 from contextlib import suppress
 from enum import Enum
 from importlib import import_module
 from pathlib import Path
-from types import ModuleType
 from typing import Any
 
 import click
 
-IS_RECORDING = __name__ == "__main__"  # Otherwise private names count too, because a former name may be one.
+IS_RECORDING = (
+    __name__ == "__main__"
+)  # Otherwise private names count too, because a promised name may be one.
 HERE = Path(__file__).parent
-OWN_PACKAGES = ("pykbroker", "pykbroker_conformance", "conformance", "wire", "zk")
+OWN_PACKAGES = ("pykbroker", "pykbroker_conformance", "wire", "zk")
 DOCUMENTED = ("zk.client.ClientStore", "wire.errors.ErrorCode", "wire.schema.Message")
 """The classes of `wire` and `zk` that the manual shows. The fields of messages are Kafka's, and are not listed."""
-
-
-def first_module(*names: str) -> ModuleType:
-    for name in names[:-1]:
-        with suppress(ImportError):
-            return import_module(name)
-    return import_module(names[-1])
 
 
 def command_lines(command: Any, path: str) -> Iterator[str]:
@@ -93,10 +85,7 @@ def parameter_lines(function: Any, path: str) -> Iterator[str]:
         keywords = [
             each.name for each in parameters if each.kind in (each.POSITIONAL_OR_KEYWORD, each.KEYWORD_ONLY)
         ]
-        for name in [
-            *keywords,
-            *getattr(function.__init__ if inspect.isclass(function) else function, "former_keywords", ()),
-        ]:
+        for name in keywords:
             yield f"keyword {path}({name}=)"
         for number, each in enumerate(parameters, 1):
             if each.kind in (each.POSITIONAL_ONLY, each.POSITIONAL_OR_KEYWORD):
@@ -104,9 +93,7 @@ def parameter_lines(function: Any, path: str) -> Iterator[str]:
 
 
 def public_names() -> set[str]:
-    lines = {
-        *command_lines(first_module("pykbroker.cli.commands", "pykbroker.commands").commands, "pykbroker")
-    }
+    lines = {*command_lines(import_module("pykbroker.cli.commands").commands, "pykbroker")}
     lines |= {f"setting {name}" for name in import_module("pykbroker.config.broker").BROKER}
     lines |= {f"topic-setting {name}" for name in import_module("pykbroker.config.topic").TOPIC}
     plugin = vars(import_module("pykbroker.testing.plugin"))
@@ -116,9 +103,9 @@ def public_names() -> set[str]:
         if "Fixture" in type(each).__name__ and name[0] != "_"
     }
     testing = import_module("pykbroker.testing")
-    frame = first_module("pykbroker_conformance.frame", "conformance")
+    frame = import_module("pykbroker_conformance.frame")
     for module, path in ((testing, "pykbroker.testing"), (frame, "pykbroker_conformance.frame")):
-        for name in getattr(module, "__all__", None) or getattr(module, "HOMES", ()):
+        for name in module.__all__:
             lines |= {*python_lines(getattr(module, name), f"{path}.{name}")}
     for path in DOCUMENTED:
         module_name, _, name = path.rpartition(".")
@@ -126,14 +113,9 @@ def public_names() -> set[str]:
     return lines
 
 
-def recorded_names() -> dict[str, str]:
-    """Return each promised name with the commit whose list has it."""
-    return {line: file.stem for file in HERE.glob("*.txt") for line in file.read_text().splitlines()}
+def promised_names() -> set[str]:
+    return set((HERE / "promised.txt").read_text().splitlines())
 
 
 if IS_RECORDING:
-    suite = Path(sys.argv[1]).resolve() / "compat-tests"
-    sys.path.append(str(suite))
-    sys.modules["pykbroker_conformance"] = package = ModuleType("pykbroker_conformance")
-    package.__path__ = [str(suite)]
-    print("\n".join(sorted(public_names() - recorded_names().keys())))
+    print("\n".join(sorted(public_names() - promised_names())))

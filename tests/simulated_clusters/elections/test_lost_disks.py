@@ -159,7 +159,7 @@ async def test_manually_deleted_log_is_replicated_again(cluster: Cluster) -> Non
         await cluster.stop(each)
     disk = cluster.host(0).disk
     kept = {path: data for path, data in disk.contents().items() if "/t-0/" not in path}
-    replace_disk(cluster, 0, MemoryDisk.holding(kept))
+    replace_disk(cluster, 0, MemoryDisk.from_contents(kept))
     # The broker without the log restarts first.
     await cluster.start(0)
     await trio.sleep(10)
@@ -389,7 +389,7 @@ async def test_standalone_broker_logs_lost_logs(world: MemoryWorld, caplog: pyte
         await cluster.stop(0)
         disk = cluster.host(0).disk
         kept = {path: data for path, data in disk.contents().items() if path.startswith("/data/zk")}
-        replace_disk(cluster, 0, MemoryDisk.holding(kept))
+        replace_disk(cluster, 0, MemoryDisk.from_contents(kept))
         await cluster.start(0)
         await cluster.produce("t", b"new")
     assert [row.levelname for row in caplog.records if "t-0" in row.message] == ["ERROR"]

@@ -248,7 +248,7 @@ async def test_previous_voters_serve_while_a_full_disk_blocks_the_change(quorum,
 
 
 def copy_of(node):
-    return MemoryDisk.holding(node.host.disk.contents())
+    return MemoryDisk.from_contents(node.host.disk.contents())
 
 
 def restore(node, disk):

@@ -49,7 +49,7 @@ async def test_volume_of_another_cluster_is_rejected(
     if not keeps_logs:
         foreign = {path: data for path, data in foreign.items() if path.startswith("/data/zk/")}
         foreign |= {path: data for path, data in own.items() if path.startswith("/data/log/")}
-    nodes.host(2).kill(MemoryDisk.holding(foreign))
+    nodes.host(2).kill(MemoryDisk.from_contents(foreign))
     async with trio.open_nursery() as nursery:
         if keeps_logs:
             nursery.start_soon(start_failing, nodes, 2, "log directories belong to cluster")
@@ -68,7 +68,7 @@ async def test_volume_of_another_cluster_is_rejected(
 @on_voting_cluster()
 async def test_volume_of_another_node_stops_startup(nodes: VotingCluster, kept: str, message: str) -> None:
     copied = {path: data for path, data in nodes.host(1).disk.contents().items() if path.startswith(kept)}
-    nodes.kill(2, disk=MemoryDisk.holding(copied))
+    nodes.kill(2, disk=MemoryDisk.from_contents(copied))
     with pytest.raises(StartError, match=message):
         nodes.new_broker(2)
 
@@ -78,7 +78,7 @@ async def test_volume_of_another_node_stops_startup(nodes: VotingCluster, kept: 
 async def test_cluster_id_that_contradicts_the_data_stops_startup(nodes: VotingCluster, kept: str) -> None:
     nodes.kill(
         2,
-        disk=MemoryDisk.holding(
+        disk=MemoryDisk.from_contents(
             {p: d for p, d in nodes.host(2).disk.contents().items() if p.startswith(kept)}
         ),
     )

@@ -160,7 +160,7 @@ async def test_standalone_broker_grows_into_a_three_node_quorum(world: MemoryWor
 def without_metadata(disk: MemoryDisk) -> MemoryDisk:
     """Return a copy of the disk without its metadata directory."""
     kept = {path: data for path, data in disk.contents().items() if not path.startswith(PATHS.store_dir)}
-    return MemoryDisk.holding(kept)
+    return MemoryDisk.from_contents(kept)
 
 
 @on_voting_cluster()
@@ -217,7 +217,7 @@ async def test_leftover_standalone_metadata_is_not_adopted(world: MemoryWorld) -
             for path, data in standalone.host(1).disk.contents().items()
             if path.startswith("/data/zk")
         }
-        world.host("b1").kill(MemoryDisk.holding(leftovers))
+        world.host("b1").kill(MemoryDisk.from_contents(leftovers))
         legacy = LegacyCluster(world, nursery, **UNLIMITED_RETENTION)
         await legacy.start(0)
         await legacy.start(1, 2)

@@ -183,7 +183,7 @@ async def test_copied_metadata_moves_in_both_directions(cluster: Cluster, was_ki
     await cluster.stop(0)
     await check_startup_fails(cluster, at_ensemble, IN_BROKER)
     own = {path.replace("/data/zk/", "/data/"): data for path, data in host.disk.contents().items()}
-    cluster.kill_store(MemoryDisk.holding({path: own[path] for path in own if "/version-2/" in path}))
+    cluster.kill_store(MemoryDisk.from_contents({path: own[path] for path in own if "/version-2/" in path}))
     await cluster.start_store()
     cluster.settings = at_ensemble
     await cluster.start(0)

@@ -61,4 +61,4 @@ def restore_metadata(host: Host, backup: MemoryDisk) -> None:
     """Kill the host and replace its metadata directory with that of `backup`. All other files stay."""
     kept = {path: data for path, data in host.disk.contents().items() if not path.startswith(METADATA_DIR)}
     restored = {path: data for path, data in backup.contents().items() if path.startswith(METADATA_DIR)}
-    host.kill(MemoryDisk.holding(kept | restored))
+    host.kill(MemoryDisk.from_contents(kept | restored))

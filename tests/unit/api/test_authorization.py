@@ -83,7 +83,11 @@ def test_denied_request_never_reaches_its_handler(api: Api) -> None:
             authorizer.checks.clear()
             response = await broker.request(api.name, version, **fields)
             assert authorizer.checks or api.name in LIST_APIS, version
-            seen = [each for each in broker.requests if each.places or each.groups or each.transactional_ids]
+            seen = [
+                each
+                for each in broker.requests
+                if each.topic_partitions or each.groups or each.transactional_ids
+            ]
             assert seen == [], version
             assert error_codes(response) & AUTHORIZATION_ERRORS or api.name in LIST_APIS, (version, response)
 

@@ -227,7 +227,7 @@ def test_batch_with_a_lost_response_is_written_once(
     monkeypatch.setattr("pykbroker.client.record_writer.BATCH_BYTES", 60)
     broker.create_topic("orders")
     lines = "".join(f'{{"value": "{number}"}}\n' for number in range(9)).encode()
-    with broker.faults.on(api="Produce", nth=2).cut_after():
+    with broker.faults.on(api="Produce", nth=2).close_connection_after():
         assert run("import", "-", "--topic", "orders", stdin=lines).err == "9 records written to orders\n"
     assert [each.value for each in broker.records("orders")] == [b"%d" % number for number in range(9)]
 

@@ -34,13 +34,13 @@ def test_import_respects_a_small_max_message_bytes(run: Run, broker: Broker, tmp
 def test_import_does_not_duplicate_after_a_lost_response(run: Run, broker: Broker, tmp_path: Path) -> None:
     broker.create_topic("orders", 2)
     (tmp_path / "orders.jsonl").write_text(lines(0, 1))
-    broker.faults.on("Produce", times=1).cut_after()
+    broker.faults.on("Produce", times=1).close_connection_after()
     assert run("import", str(tmp_path / "orders.jsonl"), "--topic", "orders").code == 0
     assert len(broker.records("orders")) == 2
 
 
 def test_export_retries_failed_fetches(run: Run, broker: Broker) -> None:
     broker.produce("orders", "a", "b")
-    broker.faults.on("Fetch", nth=2, times=1).cut()
+    broker.faults.on("Fetch", nth=2, times=1).close_connection()
     broker.faults.on("Fetch", times=1).fail("NOT_LEADER_OR_FOLLOWER")
     assert run("export", "orders", "--to", "-").out.count("\n") == 2

@@ -88,7 +88,7 @@ def test_watched_lag_is_printed_when_it_changes(
         [
             lambda: None,
             lambda: broker.produce("orders", b"a book"),
-            away.cut,
+            away.close_connection,
             lambda: None,
             broker.faults.clear,
             lambda: broker.produce("orders", b"a book"),

@@ -123,31 +123,19 @@ def test_help_shows_no_default_for_a_port_that_is_closed_by_default(command: str
     assert not re.search(r"\[(9090|8081|9308)\]", text)
 
 
-@pytest.mark.parametrize(
-    ("command", "former", "current"),
-    [("registry", "--no-login", "--no-authentication"), ("conformance", "--patience", "--timeout")],
-)
-def test_help_hides_former_option_names(command: str, former: str, current: str, run_plain: Run) -> None:
-    text = run_plain(command, "--help").out
-    assert current in text
-    assert former not in text
-
-
-@pytest.mark.parametrize("option", ["--no-authentication", "--no-login"])
-def test_no_login_is_an_alias(option: str, run_plain: Run, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_no_authentication_reaches_the_registry(run_plain: Run, monkeypatch: pytest.MonkeyPatch) -> None:
     def read_settings(_variables: object, command_line: CommandLine, **_: object) -> None:
         raise StartError(f"no_authentication={command_line.no_authentication}", 1)
 
     monkeypatch.setattr("pykbroker.cli.registry.read_settings", read_settings)
     monkeypatch.setattr("pykbroker.cli.registry.configure_process", lambda _: None)
-    assert run_plain("registry", option).err == "pykbroker: no_authentication=True\n"
+    assert run_plain("registry", "--no-authentication").err == "pykbroker: no_authentication=True\n"
 
 
-@pytest.mark.parametrize("option", ["--timeout", "--patience"])
-def test_patience_is_an_alias(option: str, run_plain: Run, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_timeout_reaches_the_suite(run_plain: Run, monkeypatch: pytest.MonkeyPatch) -> None:
     passed: list[str] = []
     monkeypatch.setattr(
         suite_run, "run", lambda plan: passed.extend(suite_run.pytest_arguments(plan, ROOT, []))
     )
-    assert run_plain("conformance", "127.0.0.1:1", option, "7").err == ""
+    assert run_plain("conformance", "127.0.0.1:1", "--timeout", "7").err == ""
     assert any(each.endswith("=7.0") for each in passed)

@@ -49,57 +49,6 @@ def test_section_ends_at_the_next_heading_of_its_level(run_plain: Run) -> None:
     assert headings == ["## Stored formats"]
 
 
-MOVED_SECTIONS = {
-    ("operations", "failures"): [
-        "which-losses-need-an-operator",
-        "replace-a-failed-disk",
-        "a-full-or-failing-disk",
-        "what-the-broker-does",
-        "recover-lost-or-corrupt-metadata",
-        "restore-stray-logs",
-        "outages-and-network-partitions",
-        "a-slow-or-failing-name-server",
-    ],
-    ("operations", "damaged-replicas"): [
-        "repair-a-damaged-replica",
-        "if-no-replica-is-intact",
-        "clear-a-marker",
-        "damage-that-the-broker-does-not-notice",
-    ],
-    ("durability", "failures"): ["recover-an-offline-partition"],
-    ("durability", "damaged-replicas"): ["background-scan", "automatic-repair"],
-    ("commands", "damaged-replicas"): ["verify-a-brokers-logs"],
-    ("known-problems", "damaged-replicas"): [
-        "a-damaged-disk",
-        "no-healthy-replica",
-        "a-damage-marker-on-a-healthy-replica",
-    ],
-    ("known-problems", "faults"): ["transactions-after-a-fault-in-a-test"],
-    ("known-problems", "conformance"): ["the-conformance-suite-on-an-overloaded-machine"],
-}
-
-
-@pytest.mark.slower
-@pytest.mark.parametrize(("old", "new"), MOVED_SECTIONS)
-def test_moved_section_is_found_under_its_former_page(run_plain: Run, old: str, new: str) -> None:
-    for anchor in MOVED_SECTIONS[old, new]:
-        done = run_plain("manual", f"{old}#{anchor}")
-        assert done.code == 0, done.err
-        assert done.out.startswith("##")
-        assert done.out in run_plain("manual", new).out
-
-
-@pytest.mark.parametrize(
-    ("name", "heading"),
-    [
-        ("upgrading#upgrade-to-170", "# Upgrade from an older version"),
-        ("quorum#add-voters", "### Add, remove or replace voters"),
-    ],
-)
-def test_merged_section_is_found_under_its_former_name(run_plain: Run, name: str, heading: str) -> None:
-    assert run_plain("manual", name).out.startswith(f"{heading}\n")
-
-
 @pytest.mark.parametrize(
     ("name", "message"),
     [

@@ -81,11 +81,11 @@ def test_second_writer_of_an_epoch_moves_to_the_next(kafka_broker: Broker) -> No
 @pytest.mark.slower
 def test_write_with_lost_response_is_not_repeated(two: TwoLeaders) -> None:
     register(two.first.url, "a", record("A"))
-    two.broker.faults.on(api="Produce", client_id="first", times=1).cut_after()
+    two.broker.faults.on(api="Produce", client_id="first", times=1).close_connection_after()
     assert register(two.first.url, "b", record("B")) == 2
-    two.broker.faults.on(api="Produce", client_id="first", times=1).cut_after()
+    two.broker.faults.on(api="Produce", client_id="first", times=1).close_connection_after()
     assert send(two.first.url, "DELETE", "/subjects/b") == (200, [1])
-    two.broker.faults.on(api="Produce", client_id="first", times=1).cut()
+    two.broker.faults.on(api="Produce", client_id="first", times=1).close_connection()
     assert send(two.first.url, "DELETE", "/subjects/a") == (200, [1])
 
 

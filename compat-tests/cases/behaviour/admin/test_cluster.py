@@ -12,7 +12,7 @@ from pykbroker_conformance.frame.admin import (
     CLIENT_METRICS,
     DELETE,
     GROUP_CONFIG,
-    NOTHING_TO_SAY,
+    OPERATIONS_OMITTED,
     SET,
     TOPIC,
     alter,
@@ -51,7 +51,7 @@ def test_brokers(kafka: Kafka) -> None:
 @case(DescribeClusterRequest, feature=CLUSTER, why="KIP-430, KIP-700")
 def test_operations_not_requested(kafka: Kafka) -> None:
     """cluster_authorized_operations is -2147483648 unless the request asks for it."""
-    assert kafka.request(DescribeClusterRequest()).cluster_authorized_operations == NOTHING_TO_SAY
+    assert kafka.request(DescribeClusterRequest()).cluster_authorized_operations == OPERATIONS_OMITTED
 
 
 @case(DescribeClusterRequest, feature=CLUSTER, why="KIP-430, KIP-700; AclEntry.supportedOperations")
@@ -103,7 +103,7 @@ def test_cluster_operations_in_metadata(kafka: Kafka) -> None:
     """Metadata returns the cluster's authorized operations if requested, and -2147483648 otherwise."""
     requested = kafka.request(MetadataRequest(topics=[], include_cluster_authorized_operations=True))
     assert requested.cluster_authorized_operations == CLUSTER_OPERATIONS
-    assert kafka.request(MetadataRequest(topics=[])).cluster_authorized_operations == NOTHING_TO_SAY
+    assert kafka.request(MetadataRequest(topics=[])).cluster_authorized_operations == OPERATIONS_OMITTED
 
 
 @case(MetadataRequest, versions="8+", feature=CLUSTER, why="KIP-430; AclEntry.supportedOperations")
@@ -115,7 +115,7 @@ def test_topic_operations_in_metadata(kafka: Kafka) -> None:
     ).topics
     (not_asked,) = kafka.request(MetadataRequest(topics=topics)).topics
     assert requested.topic_authorized_operations == TOPIC_OPERATIONS
-    assert not_asked.topic_authorized_operations == NOTHING_TO_SAY
+    assert not_asked.topic_authorized_operations == OPERATIONS_OMITTED
 
 
 # --- DescribeQuorum

@@ -37,7 +37,7 @@ def test_more(kafka: Kafka) -> None:
     kafka.produce(topic, b"old")
     (row,) = grow(kafka, wanted(topic.name, 3))
     assert (row.name, row.error_code, row.error_message) == (topic.name, 0, None)
-    grown = kafka.wait_led(topic.name, 3)
+    grown = kafka.wait_for_leaders(topic.name, 3)
     assert (kafka.offset(grown), kafka.offset(grown, partition=2)) == (1, 0)
 
 
@@ -105,7 +105,7 @@ def test_assignment(kafka: Kafka) -> None:
     """The assignments in the request apply to the new partitions only."""
     topic, node = kafka.topic(), min(kafka.nodes)
     assert grow(kafka, wanted(topic.name, 3, [[node], [node]]))[0].error_code == 0
-    kafka.wait_led(topic.name, 3)
+    kafka.wait_for_leaders(topic.name, 3)
     rows = {row.partition_index: list(row.replica_nodes) for row in topic_row(kafka, topic.name).partitions}
     assert (rows[1], rows[2]) == ([node], [node])
 

@@ -29,7 +29,7 @@ def test_created_topic_has_leaders(kafka: Kafka) -> None:
     """The broker creates the topic with the requested number of partitions, and each partition gets a leader."""
     name = kafka.name("topic")
     assert create_one(kafka, name, 3).error_code == 0
-    assert len(kafka.wait_led(name, 3).id) == 16
+    assert len(kafka.wait_for_leaders(name, 3).id) == 16
 
 
 @case(CreateTopicsRequest, feature="create topics", why=WHY)
@@ -137,7 +137,7 @@ def test_default_counts(kafka: Kafka) -> None:
     name = kafka.name("topic")
     assert create_one(kafka, name, -1, -1).error_code == 0
     partitions = int(kafka.broker_info.setting("num.partitions") or 1)
-    made = kafka.wait_led(name, partitions)
+    made = kafka.wait_for_leaders(name, partitions)
     assert made.partitions == partitions
 
 
@@ -178,7 +178,7 @@ def test_twice_in_a_request(kafka: Kafka) -> None:
     name, other = kafka.name("topic"), kafka.name("topic")
     rows = create(kafka, new_topic(name), new_topic(name), new_topic(other))
     assert {row.name: row.error_code for row in rows} == {name: ErrorCode.INVALID_REQUEST, other: 0}
-    kafka.wait_led(other, 1)
+    kafka.wait_for_leaders(other, 1)
     assert topic_row(kafka, name).error_code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
 
 
@@ -284,7 +284,7 @@ def test_response_has_the_topic_id(kafka: Kafka) -> None:
     name = kafka.name("topic")
     row = create_one(kafka, name)
     assert row.topic_id != NO_ID
-    assert kafka.wait_led(name, 1).id == row.topic_id
+    assert kafka.wait_for_leaders(name, 1).id == row.topic_id
 
 
 @case(CreateTopicsRequest, versions="7+", feature="create topics", why="KIP-516")
@@ -301,7 +301,7 @@ def test_assignment(kafka: Kafka) -> None:
     """A manual assignment determines the number of partitions and their replicas."""
     node, name = min(kafka.nodes), kafka.name("topic")
     assert create_one(kafka, name, -1, -1, assigned=[[node], [node], [node]]).error_code == 0
-    kafka.wait_led(name, 3)
+    kafka.wait_for_leaders(name, 3)
     assert [list(each.replica_nodes) for each in topic_row(kafka, name).partitions] == [[node]] * 3
 
 
@@ -369,7 +369,7 @@ def test_configs_are_set(kafka: Kafka) -> None:
     """DescribeConfigs returns the configs that the topic was created with, with source TOPIC_CONFIG."""
     name = kafka.name("topic")
     assert create_one(kafka, name, configs=[("cleanup.policy", "compact")]).error_code == 0
-    kafka.wait_led(name, 1)
+    kafka.wait_for_leaders(name, 1)
     found = eventually(lambda: entry(kafka, TOPIC, name, "cleanup.policy"))
     assert (found.value, found.config_source) == ("compact", TOPIC_CONFIG)
 

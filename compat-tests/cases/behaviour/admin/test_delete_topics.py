@@ -87,7 +87,7 @@ def test_the_name_is_free_again(kafka: Kafka) -> None:
     delete(kafka, topic.name)
     wait_gone(kafka, topic)
     eventually(lambda: create_one(kafka, topic.name).error_code == 0)
-    again = kafka.wait_led(topic.name, 1)
+    again = kafka.wait_for_leaders(topic.name, 1)
     assert kafka.offset(again) == 0
     assert again.id != topic.id or topic.id == NO_ID
 

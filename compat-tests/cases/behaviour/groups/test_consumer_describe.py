@@ -5,7 +5,13 @@ from __future__ import annotations
 from typing import Any
 
 from pykbroker_conformance.frame import Kafka, case
-from pykbroker_conformance.frame.consumer_groups import NEW_GROUPS, Consumer, described, joined, partitions_of
+from pykbroker_conformance.frame.consumer_groups import (
+    CONSUMER_GROUPS,
+    Consumer,
+    described,
+    joined,
+    partitions_of,
+)
 from pykbroker_conformance.frame.groups import described as classic_view
 from pykbroker_conformance.frame.groups import lasting_group
 from wire.errors import ErrorCode
@@ -18,7 +24,7 @@ from wire.messages.list_groups import ListGroupsRequest
 CASE: dict[str, Any] = {
     "feature": "consumer groups",
     "also": (ConsumerGroupHeartbeatRequest,),
-    "needs": NEW_GROUPS,
+    "needs": CONSUMER_GROUPS,
 }
 WHY = "KIP-848; GroupMetadataManager.consumerGroupDescribe"
 ALL_OPERATIONS = 1 << 3 | 1 << 6 | 1 << 8 | 1 << 10 | 1 << 11

@@ -6,9 +6,9 @@ from typing import Any
 
 from pykbroker_conformance.frame import Kafka, case, eventually
 from pykbroker_conformance.frame.consumer_groups import (
+    CONSUMER_GROUPS,
     LEAVE,
     LEAVE_STATIC,
-    NEW_GROUPS,
     Consumer,
     described,
     joined,
@@ -23,7 +23,7 @@ from wire.messages.create_partitions import CreatePartitionsRequest, CreateParti
 CASE: dict[str, Any] = {
     "feature": "consumer groups",
     "also": (ConsumerGroupDescribeRequest,),
-    "needs": NEW_GROUPS,
+    "needs": CONSUMER_GROUPS,
 }
 WHY = "KIP-848; GroupMetadataManager.consumerGroupHeartbeat"
 

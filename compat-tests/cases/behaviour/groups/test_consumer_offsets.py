@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from pykbroker_conformance.frame import Kafka, Setting, case, eventually
-from pykbroker_conformance.frame.consumer_groups import NEW_GROUPS, Consumer, described, joined
+from pykbroker_conformance.frame.consumer_groups import CONSUMER_GROUPS, Consumer, described, joined
 from pykbroker_conformance.frame.groups import (
     Member,
     commit,
@@ -29,10 +29,12 @@ from wire.messages.offset_fetch import OffsetFetchRequest
 NEW: dict[str, Any] = {
     "feature": "consumer groups",
     "also": (ConsumerGroupHeartbeatRequest, ConsumerGroupDescribeRequest),
-    "needs": NEW_GROUPS,
+    "needs": CONSUMER_GROUPS,
 }
 COMMIT = "KIP-848; ConsumerGroup.validateOffsetCommit"
-MOVES = NEW | {"needs": (*NEW_GROUPS, Setting("group.consumer.migration.policy", one_of=("bidirectional",)))}
+MOVES = NEW | {
+    "needs": (*CONSUMER_GROUPS, Setting("group.consumer.migration.policy", one_of=("bidirectional",)))
+}
 
 
 def code(member: Consumer, topic: Any, offset: int = 1, **changes: Any) -> int:

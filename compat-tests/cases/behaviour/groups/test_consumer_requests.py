@@ -8,9 +8,9 @@ import pytest
 
 from pykbroker_conformance.frame import Kafka, Setting, Topic, case
 from pykbroker_conformance.frame.consumer_groups import (
+    CONSUMER_GROUPS,
     LEAVE,
     LEAVE_STATIC,
-    NEW_GROUPS,
     Consumer,
     described,
     joined,
@@ -22,7 +22,7 @@ from wire.messages.consumer_group_heartbeat import ConsumerGroupHeartbeatRequest
 CASE: dict[str, Any] = {
     "feature": "consumer groups",
     "also": (ConsumerGroupDescribeRequest,),
-    "needs": NEW_GROUPS,
+    "needs": CONSUMER_GROUPS,
 }
 VALIDATION = "KIP-848; GroupMetadataManager.throwIfConsumerGroupHeartbeatRequestIsInvalid"
 ANY = Topic("any", bytes(16), 1)
@@ -178,7 +178,7 @@ def test_the_epoch_before_without_a_list(kafka: Kafka) -> None:
     ConsumerGroupHeartbeatRequest,
     versions="latest",
     why="group.consumer.max.size",
-    **CASE | {"needs": (*NEW_GROUPS, Setting("group.consumer.max.size", at_most=32))},
+    **CASE | {"needs": (*CONSUMER_GROUPS, Setting("group.consumer.max.size", at_most=32))},
 )
 def test_a_full_group(kafka: Kafka) -> None:
     """A group with group.consumer.max.size members returns GROUP_MAX_SIZE_REACHED to a new member. Its members can

@@ -6,7 +6,13 @@ import time
 from typing import Any
 
 from pykbroker_conformance.frame import Kafka, Setting, case, eventually
-from pykbroker_conformance.frame.consumer_groups import LEAVE_STATIC, NEW_GROUPS, Consumer, described, joined
+from pykbroker_conformance.frame.consumer_groups import (
+    CONSUMER_GROUPS,
+    LEAVE_STATIC,
+    Consumer,
+    described,
+    joined,
+)
 from pykbroker_conformance.frame.groups import Member, configure_group, lasting_group, subscription
 from pykbroker_conformance.frame.polling import SHORT_TIMEOUT_MS
 from wire.errors import ErrorCode
@@ -23,7 +29,7 @@ CASE: dict[str, Any] = {
     "why": "KIP-848: group.consumer.session.timeout.ms",
     "also": (ConsumerGroupDescribeRequest, IncrementalAlterConfigsRequest),
     "needs": (
-        *NEW_GROUPS,
+        *CONSUMER_GROUPS,
         Setting("group.consumer.min.session.timeout.ms", at_most=1000),
         Setting("group.consumer.min.heartbeat.interval.ms", at_most=500),
     ),
@@ -52,7 +58,7 @@ def test_the_interval_of_a_group(kafka: Kafka) -> None:
     feature="consumer groups",
     why="GroupMetadataManager.classicGroupLeaveToConsumerGroup; Admin.removeMembersFromConsumerGroup",
     also=(ConsumerGroupHeartbeatRequest,),
-    needs=NEW_GROUPS,
+    needs=CONSUMER_GROUPS,
 )
 def test_leave_group_removes_a_consumer_member(kafka: Kafka) -> None:
     """LeaveGroup also removes a consumer protocol member, whose next heartbeat then returns UNKNOWN_MEMBER_ID."""
@@ -111,7 +117,7 @@ def test_member_that_does_not_revoke_is_removed(kafka: Kafka) -> None:
     versions="latest",
     feature="consumer groups",
     why="KIP-848; GroupMetadataManager.maybeReconcile; twmb/franz-go@81a04667",
-    needs=NEW_GROUPS,
+    needs=CONSUMER_GROUPS,
     slow=True,
 )
 def test_each_revocation_has_its_own_timeout(kafka: Kafka) -> None:
@@ -136,7 +142,7 @@ def test_each_revocation_has_its_own_timeout(kafka: Kafka) -> None:
     versions="latest",
     feature="consumer groups",
     why="KIP-848; CurrentAssignmentBuilder; twmb/franz-go@6754bede",
-    needs=NEW_GROUPS,
+    needs=CONSUMER_GROUPS,
 )
 def test_epoch_advances_before_partitions_are_released(kafka: Kafka) -> None:
     """A member with nothing to revoke gets the new epoch while another member still owns its future partitions."""
@@ -154,7 +160,7 @@ def test_epoch_advances_before_partitions_are_released(kafka: Kafka) -> None:
     feature="consumer groups",
     why="KIP-1263; KAFKA-20272",
     also=(JoinGroupRequest, ConsumerGroupHeartbeatRequest, IncrementalAlterConfigsRequest),
-    needs=(*NEW_GROUPS, Setting("group.consumer.max.assignment.interval.ms", at_least=15_000)),
+    needs=(*CONSUMER_GROUPS, Setting("group.consumer.max.assignment.interval.ms", at_least=15_000)),
 )
 def test_classic_member_during_the_assignment_interval(kafka: Kafka) -> None:
     """A classic member of a consumer group is not told to rejoin while the next assignment is still delayed."""

@@ -6,7 +6,7 @@ import pytest
 
 from pykbroker_conformance.frame import Kafka, Setting, case, eventually
 from pykbroker_conformance.frame.groups import (
-    HURRIED_MS,
+    SHORT_REBALANCE_MS,
     Member,
     add,
     described,
@@ -327,7 +327,7 @@ def test_a_rebalance_waits_for_pending_members(kafka: Kafka) -> None:
 )
 def test_the_rebalance_timeout(kafka: Kafka) -> None:
     """A member that does not rejoin within the rebalance timeout is removed, even if its session has not expired."""
-    first, second = stable(kafka, 2, rebalance_timeout_ms=HURRIED_MS)
+    first, second = stable(kafka, 2, rebalance_timeout_ms=SHORT_REBALANCE_MS)
     first.send_join()
     second.notices_rebalance()
     response = first.receive_join()
@@ -362,7 +362,7 @@ def test_version_0_waits_for_the_session_timeout(kafka: Kafka) -> None:
 )
 def test_member_that_does_not_sync_is_removed(kafka: Kafka) -> None:
     """A member that joins but sends no SyncGroup within the rebalance timeout is removed, and the group rebalances."""
-    first, second = joined(kafka, 2, rebalance_timeout_ms=HURRIED_MS)
+    first, second = joined(kafka, 2, rebalance_timeout_ms=SHORT_REBALANCE_MS)
     first.sync()
     assert eventually(lambda: second.heartbeat() == ErrorCode.UNKNOWN_MEMBER_ID)
     assert first.heartbeat() == ErrorCode.REBALANCE_IN_PROGRESS

@@ -11,7 +11,7 @@ from pykbroker_conformance.frame import (
     case,
     eventually,
 )
-from pykbroker_conformance.frame.consumer_groups import MIGRATION, NEW_GROUPS, Consumer, joined
+from pykbroker_conformance.frame.consumer_groups import CONSUMER_GROUPS, MIGRATION, Consumer, joined
 from pykbroker_conformance.frame.consumer_protocol import (
     assigned_partitions,
     assignment,
@@ -31,10 +31,10 @@ CASE: dict[str, Any] = {
     "why": "KIP-848; GroupMetadataManager.classicGroupJoinToConsumerGroup",
     "also": (ConsumerGroupHeartbeatRequest, DescribeGroupsRequest),
 }
-DOWNGRADES = (*NEW_GROUPS, Setting(POLICY, one_of=("bidirectional", "downgrade")))
+DOWNGRADES = (*CONSUMER_GROUPS, Setting(POLICY, one_of=("bidirectional", "downgrade")))
 
 
-@case(JoinGroupRequest, needs=NEW_GROUPS, **CASE)
+@case(JoinGroupRequest, needs=CONSUMER_GROUPS, **CASE)
 def test_join_with_another_protocol_type(kafka: Kafka) -> None:
     """A JoinGroup request of another protocol type returns INCONSISTENT_GROUP_PROTOCOL and no member ID."""
     group = joined(kafka, kafka.topic()).group
@@ -43,7 +43,10 @@ def test_join_with_another_protocol_type(kafka: Kafka) -> None:
 
 
 @case(
-    JoinGroupRequest, needs=(*NEW_GROUPS, Setting(POLICY, one_of=("disabled",))), profile="restricted", **CASE
+    JoinGroupRequest,
+    needs=(*CONSUMER_GROUPS, Setting(POLICY, one_of=("disabled",))),
+    profile="restricted",
+    **CASE,
 )
 def test_join_with_migration_disabled(kafka: Kafka) -> None:
     """If migration is disabled, a classic member cannot join a consumer group."""

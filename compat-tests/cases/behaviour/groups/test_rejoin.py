@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pykbroker_conformance.frame import Kafka, case
 from pykbroker_conformance.frame.groups import (
-    HURRIED_MS,
+    SHORT_REBALANCE_MS,
     Member,
     described,
     joined,
@@ -98,7 +98,7 @@ def test_new_member_before_the_sync(kafka: Kafka) -> None:
 @case(JoinGroupRequest, versions="1+", feature=FEATURE, why="ClassicGroup.maybeElectNewJoinedLeader")
 def test_a_leader_that_is_late(kafka: Kafka) -> None:
     """A leader that does not rejoin within the rebalance timeout is removed, and another member becomes the leader."""
-    first, second = stable(kafka, 2, rebalance_timeout_ms=HURRIED_MS)
+    first, second = stable(kafka, 2, rebalance_timeout_ms=SHORT_REBALANCE_MS)
     second.protocols = NEWS
     response = second.join()
     assert (response.error_code, response.leader) == (0, second.id)
@@ -126,14 +126,14 @@ def test_a_member_changes_its_protocols(kafka: Kafka) -> None:
 @case(JoinGroupRequest, versions="latest", feature=FEATURE, why="ClassicGroup.rebalanceTimeoutMs")
 def test_the_longest_rebalance_timeout_counts(kafka: Kafka) -> None:
     """A rebalance uses the largest rebalance timeout of the group's members."""
-    (first,) = stable(kafka, rebalance_timeout_ms=HURRIED_MS)
+    (first,) = stable(kafka, rebalance_timeout_ms=SHORT_REBALANCE_MS)
     second = Member(kafka, first.group, rebalance_timeout_ms=20_000)
     second.send_join()
     first.notices_rebalance()
     first.join(), second.receive_join()
     first.sync({}), second.sync()
     first.send_join()
-    assert first.connection.silent(HURRIED_MS / 1000 + 0.3)
+    assert first.connection.silent(SHORT_REBALANCE_MS / 1000 + 0.3)
     second.join()
     assert first.receive_join().error_code == 0
 

@@ -6,7 +6,7 @@ from typing import Any
 
 from pykbroker_conformance.frame import Kafka, Setting, case, eventually
 from pykbroker_conformance.frame.groups import (
-    HURRIED_MS,
+    SHORT_REBALANCE_MS,
     Member,
     committed,
     described,
@@ -263,8 +263,10 @@ def test_instances_are_shown(kafka: Kafka) -> None:
 )
 def test_a_static_member_may_miss_a_rebalance(kafka: Kafka) -> None:
     """A static member that does not rejoin within the rebalance timeout stays in the group until its session expires."""
-    (leader,) = stable(kafka, rebalance_timeout_ms=HURRIED_MS)
-    follower = Member(kafka, leader.group, instance=kafka.name("instance"), rebalance_timeout_ms=HURRIED_MS)
+    (leader,) = stable(kafka, rebalance_timeout_ms=SHORT_REBALANCE_MS)
+    follower = Member(
+        kafka, leader.group, instance=kafka.name("instance"), rebalance_timeout_ms=SHORT_REBALANCE_MS
+    )
     settle(leader, follower)
     response = leader.join()
     assert (response.error_code, response.generation_id) == (0, 3)

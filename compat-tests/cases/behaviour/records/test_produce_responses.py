@@ -333,5 +333,5 @@ def test_the_transactions_topic(kafka: Kafka) -> None:
 
 
 def refuses_clients(kafka: Kafka, name: str) -> None:
-    row = kafka.produce(kafka.wait_led(name, partitions=1), b"a")
+    row = kafka.produce(kafka.wait_for_leaders(name, partitions=1), b"a")
     assert (row.error_code, row.base_offset) == (ErrorCode.INVALID_TOPIC_EXCEPTION, -1)

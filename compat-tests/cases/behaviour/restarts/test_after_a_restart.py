@@ -54,7 +54,7 @@ def test_a_batch_of_many_again(kafka: Kafka, own_broker: BrokerProcess) -> None:
     assert producer.send(topic, b"c", b"d", b"e").base_offset == 2
     own_broker.restart()
     kafka.reconnect()
-    kafka.wait_led(topic.name, 1)
+    kafka.wait_for_leaders(topic.name, 1)
     again = producer.send(topic, b"c", b"d", b"e", sequence=2)
     assert (again.error_code, again.base_offset, kafka.offset(topic)) == (0, 2, 5)
 
@@ -92,7 +92,7 @@ def test_transactions(kafka: Kafka, own_broker: BrokerProcess) -> None:
     own_broker.restart()
     kafka.reconnect()
     for each in (topic, other):
-        kafka.wait_led(each.name, 1)
+        kafka.wait_for_leaders(each.name, 1)
     lasting.wait_state("Ongoing")
     lasting.write(other, b"after")
     lasting.commit()
@@ -113,7 +113,7 @@ def test_deleted_records(kafka: Kafka, own_broker: BrokerProcess) -> None:
     assert part(kafka.request(deletion_of((topic, 0, 1))), topic).error_code == 0
     own_broker.restart()
     kafka.reconnect()
-    kafka.wait_led(topic.name, 1)
+    kafka.wait_for_leaders(topic.name, 1)
     assert (kafka.offset(topic, EARLIEST), kafka.offset(topic, LATEST)) == (1, 3)
     assert kafka.produce(topic, b"d").base_offset == 3
 
@@ -214,7 +214,7 @@ def test_a_new_leader_epoch(kafka: Kafka, own_broker: BrokerProcess) -> None:
     own_broker.kill9()
     own_broker.start()
     kafka.reconnect()
-    kafka.wait_led(topic.name, 1)
+    kafka.wait_for_leaders(topic.name, 1)
     new = epoch_of(kafka, topic)
     assert new > old
     ((leader, address),) = kafka.nodes.items()

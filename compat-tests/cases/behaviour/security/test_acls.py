@@ -14,6 +14,7 @@ from pykbroker_conformance.frame.acls import (
     ANY,
     APIS,
     CLUSTER,
+    CLUSTER_NAME,
     DENY,
     DESCRIBE,
     GROUPS,
@@ -21,7 +22,6 @@ from pykbroker_conformance.frame.acls import (
     MATCH,
     PREFIXED,
     READ,
-    THE_CLUSTER,
     TOKENS,
     TOPICS,
     TRANSACTIONS,
@@ -29,7 +29,7 @@ from pykbroker_conformance.frame.acls import (
     WRITE,
     acl,
     acl_filter,
-    found_acls,
+    describe_acls,
     with_acls,
 )
 from wire.errors import ErrorCode
@@ -69,7 +69,7 @@ class Family:
         ]  # fmt: skip
 
     def find(self, **given: Any) -> set[tuple[Any, ...]]:
-        return found_acls(self.kafka, **{"principal_filter": self.principal, **given})
+        return describe_acls(self.kafka, **{"principal_filter": self.principal, **given})
 
 
 @pytest.fixture
@@ -182,7 +182,7 @@ def test_create_twice(kafka: Kafka) -> None:
     assert create(kafka, row, row) == [0, 0]
     assert create(kafka, row) == [0]
     response = kafka.request(acl_filter(DescribeAclsRequest, principal_filter=principal))
-    eventually(lambda: len(found_acls(kafka, principal_filter=principal)) == 1)
+    eventually(lambda: len(describe_acls(kafka, principal_filter=principal)) == 1)
     delete(kafka, principal_filter=principal)
     assert response.error_code == 0
 
@@ -203,7 +203,7 @@ def test_kinds(kafka: Kafka, kind: int, name: str) -> None:
     """ACLs can be created for groups, transactional IDs, tokens, users and topics. The resource name is not validated."""
     principal = f"User:{kafka.name('user')}"
     with with_acls(kafka, acl(principal, DESCRIBE, kind, f"{kafka.name('x')}{name}")):
-        ((found, *_),) = found_acls(kafka, principal_filter=principal)
+        ((found, *_),) = describe_acls(kafka, principal_filter=principal)
         assert found == kind
 
 
@@ -213,14 +213,14 @@ def test_principals(kafka: Kafka, principal: str) -> None:
     """The broker accepts any principal of the form type:name."""
     topic = kafka.name("topic")
     assert create(kafka, acl(principal, READ, TOPICS, topic)) == [0]
-    found = eventually(lambda: found_acls(kafka, resource_name_filter=topic))
+    found = eventually(lambda: describe_acls(kafka, resource_name_filter=topic))
     assert [each[3] for each in found] == [principal]
     delete(kafka, resource_name_filter=topic)
 
 
 @pytest.mark.parametrize(
     ("kind", "name", "pattern"),
-    [(TOPICS, "", LITERAL), (CLUSTER, "another", LITERAL), (CLUSTER, THE_CLUSTER[:5], PREFIXED)],
+    [(TOPICS, "", LITERAL), (CLUSTER, "another", LITERAL), (CLUSTER, CLUSTER_NAME[:5], PREFIXED)],
     ids=str,
 )
 @creating(versions="1+", why="AclApis.handleCreateAcls", needs=(*NEEDS, ClusterChanges()))

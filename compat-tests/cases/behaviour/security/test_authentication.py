@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from pykbroker_conformance.frame import Credentials, Kafka, Listener, LoginRefused, case
+from pykbroker_conformance.frame import AuthenticationFailed, Credentials, Kafka, Listener, case
 from wire.errors import ErrorCode
 from wire.messages.api_versions import ApiVersionsRequest
 from wire.messages.sasl_authenticate import SaslAuthenticateRequest
@@ -61,6 +61,6 @@ def test_scram(kafka: Kafka, mechanism: str, protocol: str) -> None:
 )
 def test_wrong_password(kafka: Kafka, mechanism: str) -> None:
     """A wrong password returns SASL_AUTHENTICATION_FAILED."""
-    with pytest.raises(LoginRefused) as refused:
+    with pytest.raises(AuthenticationFailed) as refused:
         kafka.login("SASL_PLAINTEXT", "alice", mechanism, password="wrong").topic()
     assert refused.value.code == ErrorCode.SASL_AUTHENTICATION_FAILED

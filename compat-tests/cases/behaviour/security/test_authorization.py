@@ -31,6 +31,7 @@ from pykbroker_conformance.frame.acls import (
     ALTER_CONFIGS,
     APIS,
     CLUSTER,
+    CLUSTER_NAME,
     CREATE,
     DELETE,
     DENY,
@@ -38,12 +39,11 @@ from pykbroker_conformance.frame.acls import (
     DESCRIBE_CONFIGS,
     GROUPS,
     READ,
-    THE_CLUSTER,
     TOPICS,
     TRANSACTIONS,
     WRITE,
     acl,
-    closed,
+    restricted,
     with_acls,
 )
 from wire.errors import ErrorCode
@@ -175,8 +175,8 @@ def names(kafka: Kafka, api: Message) -> Iterator[Names]:
     )
     if api in BY_CLUSTER or api in allowed_by_cluster:
         kafka.require(ClusterChanges())
-        resources.append((CLUSTER, THE_CLUSTER))
-    with closed(kafka, *resources):
+        resources.append((CLUSTER, CLUSTER_NAME))
+    with restricted(kafka, *resources):
         yield made
 
 
@@ -417,7 +417,7 @@ def test_required_transactional_id_operation(kafka: Kafka, names: Names, api: Me
 def test_required_cluster_operation(kafka: Kafka, names: Names, api: Message) -> None:
     """No other operation on the cluster replaces the one that a request requires."""
     request = build_request(api, BY_CLUSTER, names)
-    found = errors_without(kafka, CLUSTER_OPERATIONS[api], (CLUSTER, THE_CLUSTER), request)
+    found = errors_without(kafka, CLUSTER_OPERATIONS[api], (CLUSTER, CLUSTER_NAME), request)
     assert found == {ErrorCode.CLUSTER_AUTHORIZATION_FAILED}
 
 

@@ -8,10 +8,10 @@ from typing import Any
 import pytest
 
 from pykbroker_conformance.frame import (
+    AuthenticationFailed,
     Credentials,
     Kafka,
     Listener,
-    LoginRefused,
     Setting,
     case,
     eventually,
@@ -111,7 +111,7 @@ def with_token(kafka: Kafka, made: Any) -> Kafka:
         user = kafka.login("SASL_PLAINTEXT", made.token_id, "SCRAM-SHA-256", password=password, token=True)
         try:
             user.connection()
-        except LoginRefused:
+        except AuthenticationFailed:
             return None
         return user
 
@@ -277,7 +277,7 @@ def test_authenticate_with_the_wrong_hmac(kafka: Kafka, alice: Kafka) -> None:
     made = create(alice)
     with_token(kafka, made)
     login = kafka.login("SASL_PLAINTEXT", made.token_id, "SCRAM-SHA-256", password="wrong", token=True)
-    with pytest.raises(LoginRefused) as refused:
+    with pytest.raises(AuthenticationFailed) as refused:
         login.connection()
     assert refused.value.code == ErrorCode.SASL_AUTHENTICATION_FAILED
 

@@ -22,6 +22,7 @@ from pykbroker_conformance.frame.acls import (
     ALTER_CONFIGS,
     APIS,
     CLUSTER,
+    CLUSTER_NAME,
     CREATE,
     DELETE,
     DENY,
@@ -31,11 +32,10 @@ from pykbroker_conformance.frame.acls import (
     LITERAL,
     PREFIXED,
     READ,
-    THE_CLUSTER,
     TOPICS,
     WRITE,
     acl,
-    closed,
+    restricted,
     with_acls,
 )
 from wire.errors import ErrorCode
@@ -154,7 +154,7 @@ def test_group_operations(kafka: Kafka, alice: Kafka) -> None:
 def test_all_topics(kafka: Kafka, alice: Kafka, version: int) -> None:
     """Metadata for all topics omits the topics that the principal cannot describe."""
     seen, hidden = kafka.topic(), kafka.topic()
-    with closed(kafka, (TOPICS, hidden.name)):
+    with restricted(kafka, (TOPICS, hidden.name)):
         rows = {row.name for row in alice.request(MetadataRequest(topics=None if version else [])).topics}
         assert seen.name in rows
         assert hidden.name not in rows
@@ -164,7 +164,7 @@ def test_all_topics(kafka: Kafka, alice: Kafka, version: int) -> None:
 def test_unauthorized_topic_hides_its_existence(kafka: Kafka, alice: Kafka) -> None:
     """An unauthorized topic returns the same TOPIC_AUTHORIZATION_FAILED entry whether or not it exists."""
     name, real = kafka.name("topic"), kafka.topic()
-    with closed(kafka, (TOPICS, name), (TOPICS, real.name)):
+    with restricted(kafka, (TOPICS, name), (TOPICS, real.name)):
         rows = [metadata(alice, name=each) for each in (name, real.name)]
         assert [(row.error_code, list(row.partitions), row.topic_id) for row in rows] == [
             (ErrorCode.TOPIC_AUTHORIZATION_FAILED, [], NO_ID)
@@ -175,7 +175,7 @@ def test_unauthorized_topic_hides_its_existence(kafka: Kafka, alice: Kafka) -> N
 def test_topic_by_id(kafka: Kafka, alice: Kafka) -> None:
     """An unauthorized topic that is requested by ID returns TOPIC_AUTHORIZATION_FAILED with a null name."""
     topic = kafka.topic()
-    with closed(kafka, (TOPICS, topic.name)):
+    with restricted(kafka, (TOPICS, topic.name)):
         row = metadata(alice, topic_id=topic.id)
         assert (row.error_code, row.name, row.topic_id) == (
             ErrorCode.TOPIC_AUTHORIZATION_FAILED,
@@ -194,7 +194,7 @@ def test_topic_by_id(kafka: Kafka, alice: Kafka) -> None:
 def test_configs_of_an_unauthorized_unknown_topic(kafka: Kafka, alice: Kafka) -> None:
     """DescribeConfigs for an unauthorized topic returns TOPIC_AUTHORIZATION_FAILED even if the topic does not exist."""
     name = kafka.name("topic")
-    with closed(kafka, (TOPICS, name)):
+    with restricted(kafka, (TOPICS, name)):
         resource = DescribeConfigsResource(resource_type=2, resource_name=name, configuration_keys=None)
         (row,) = alice.request(DescribeConfigsRequest(resources=[resource])).results
         assert row.error_code == ErrorCode.TOPIC_AUTHORIZATION_FAILED
@@ -212,7 +212,7 @@ def test_delete_by_id(kafka: Kafka, alice: Kafka) -> None:
     """An unauthorized delete by topic ID returns TOPIC_AUTHORIZATION_FAILED, and reveals the name only with DESCRIBE."""
     topic = kafka.topic()
     request = DeleteTopicsRequest(topics=[DeleteTopicState(name=None, topic_id=topic.id)], timeout_ms=1000)
-    with closed(kafka, (TOPICS, topic.name), (CLUSTER, THE_CLUSTER)):
+    with restricted(kafka, (TOPICS, topic.name), (CLUSTER, CLUSTER_NAME)):
         (row,) = alice.request(request).responses
         assert (row.name, row.error_code) == (None, ErrorCode.TOPIC_AUTHORIZATION_FAILED)
         with with_acls(kafka, acl(ME, DESCRIBE, TOPICS, topic.name)):
@@ -234,7 +234,7 @@ def test_delete_a_missing_topic(kafka: Kafka, alice: Kafka) -> None:
     existing, visible, hidden = kafka.topic().name, kafka.name("missing"), kafka.name("missing")
     request = DeleteTopicsRequest(topic_names=[existing, visible, hidden], timeout_ms=1000)
     describable = [acl(ME, DESCRIBE, TOPICS, name) for name in (existing, visible)]
-    with closed(kafka, (TOPICS, hidden), (CLUSTER, THE_CLUSTER)), with_acls(kafka, *describable):
+    with restricted(kafka, (TOPICS, hidden), (CLUSTER, CLUSTER_NAME)), with_acls(kafka, *describable):
         assert {row.name: row.error_code for row in alice.request(request).responses} == {
             existing: ErrorCode.TOPIC_AUTHORIZATION_FAILED,
             visible: ErrorCode.UNKNOWN_TOPIC_OR_PARTITION,
@@ -253,7 +253,7 @@ def test_create_by_prefix(kafka: Kafka, alice: Kafka) -> None:
     """A prefixed CREATE ACL allows creating matching topics without CREATE on the cluster."""
     prefix = kafka.name("mine")
     mine = acl(ME, CREATE, TOPICS, prefix, pattern=PREFIXED)
-    with closed(kafka, (CLUSTER, THE_CLUSTER)), with_acls(kafka, mine):
+    with restricted(kafka, (CLUSTER, CLUSTER_NAME)), with_acls(kafka, mine):
         topics = [CreatableTopic(name=f"{prefix}-a", num_partitions=1, replication_factor=1)]
         (row,) = alice.request(CreateTopicsRequest(topics=topics, timeout_ms=10_000)).topics
         assert row.error_code == 0
@@ -278,7 +278,9 @@ def test_created_but_not_described(kafka: Kafka, alice: Kafka) -> None:
 def commit(kafka: Kafka, group: str, *names: str) -> Any:
     partition = OffsetCommitRequestPartition(partition_index=0, committed_offset=7)
     topics = [
-        OffsetCommitRequestTopic(name=name, topic_id=kafka.wait_led(name, 1).id, partitions=[partition])
+        OffsetCommitRequestTopic(
+            name=name, topic_id=kafka.wait_for_leaders(name, 1).id, partitions=[partition]
+        )
         for name in names
     ]
     return kafka.request(OffsetCommitRequest(group_id=group, topics=topics))
@@ -297,7 +299,7 @@ def test_list_groups(kafka: Kafka, alice: Kafka) -> None:
     topic = kafka.topic()
     for group in (seen, hidden):
         commit(kafka, group, topic.name)
-    with closed(kafka, (GROUPS, hidden), (CLUSTER, THE_CLUSTER)):
+    with restricted(kafka, (GROUPS, hidden), (CLUSTER, CLUSTER_NAME)):
         node = kafka.coordinator(seen)
         eventually(
             lambda: seen in {row.group_id for row in alice.request(ListGroupsRequest(), to=node).groups}
@@ -318,7 +320,7 @@ def test_offsets_of_all_topics(kafka: Kafka, alice: Kafka, version: int) -> None
     """OffsetFetch for all topics omits the topics that the principal cannot describe."""
     group, seen, hidden = kafka.group(), kafka.topic(), kafka.topic()
     commit(kafka, group, seen.name, hidden.name)
-    with closed(kafka, (TOPICS, hidden.name)):
+    with restricted(kafka, (TOPICS, hidden.name)):
         request = OffsetFetchRequest(
             group_id=group, topics=None, groups=[OffsetFetchRequestGroup(group_id=group, topics=None)]
         )
@@ -336,7 +338,7 @@ def test_commit_for_some(kafka: Kafka, alice: Kafka) -> None:
         OffsetCommitRequestTopic(name=topic.name, topic_id=topic.id, partitions=[partition])
         for topic in (closed_topic, open_topic)
     ]
-    with closed(kafka, (TOPICS, closed_topic.name)):
+    with restricted(kafka, (TOPICS, closed_topic.name)):
         response = alice.request(OffsetCommitRequest(group_id=group, topics=rows))
         found = {(row.name or row.topic_id): row.partitions[0].error_code for row in response.topics}
         by_name = {
@@ -349,7 +351,7 @@ def test_commit_for_some(kafka: Kafka, alice: Kafka) -> None:
 def test_coordinators_of_some(kafka: Kafka, alice: Kafka) -> None:
     """FindCoordinator authorizes each key separately."""
     seen, hidden = kafka.group(), kafka.name("group")
-    with closed(kafka, (GROUPS, hidden)):
+    with restricted(kafka, (GROUPS, hidden)):
         response = alice.request(FindCoordinatorRequest(coordinator_keys=[seen, hidden], key_type=0))
         assert {row.key: row.error_code for row in response.coordinators} == {
             seen: 0,

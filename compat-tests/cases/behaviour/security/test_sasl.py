@@ -16,13 +16,13 @@ from pykbroker_conformance.frame import Closed, Connection, Credentials, Kafka, 
 from pykbroker_conformance.frame.sasl import (
     REFUSED,
     Exchange,
-    greeted,
+    after_handshake,
+    authenticated,
     handshake,
-    logged_in,
+    is_authenticated,
     plain,
     secret,
     token,
-    works,
 )
 from pykbroker_conformance.frame.security import tls_context
 from pykbroker_conformance.harness.rawwire import parse_address
@@ -97,7 +97,7 @@ def test_unsupported_mechanism(open_unauthenticated: Any, version: int, mechanis
 @case(SaslHandshakeRequest, feature="SASL", why="SaslServerAuthenticator.handleHandshakeRequest", needs=ALICE)
 def test_handshake_twice(open_unauthenticated: Any, version: int) -> None:
     """A second SaslHandshake during authentication returns ILLEGAL_SASL_STATE, and the connection is closed."""
-    connection = greeted(open_unauthenticated())
+    connection = after_handshake(open_unauthenticated())
     assert handshake(connection, version=version).error_code == ErrorCode.ILLEGAL_SASL_STATE
     assert connection.wait_closed()
 
@@ -129,7 +129,7 @@ def test_tokens_without_header(kafka: Kafka, open_unauthenticated: Any) -> None:
     data = plain(kafka)
     connection.send_raw(len(data).to_bytes(4, "big") + data)
     assert connection.receive_bytes(4) == bytes(4)  # PLAIN replies with an empty token
-    assert works(connection)
+    assert is_authenticated(connection)
 
 
 # --- request order
@@ -176,7 +176,7 @@ def test_anything_else_first(open_unauthenticated: Any, api: Any, version: int) 
 @sasl(DescribeClusterRequest, versions="all", why=WHY)
 def test_request_between(open_unauthenticated: Any, version: int) -> None:
     """A request between SaslHandshake and SaslAuthenticate returns ILLEGAL_SASL_STATE, and the connection is closed."""
-    connection = greeted(open_unauthenticated())
+    connection = after_handshake(open_unauthenticated())
     response = connection.request(DescribeClusterRequest(), version)
     assert response.error_code == ErrorCode.ILLEGAL_SASL_STATE
     assert connection.wait_closed()
@@ -185,7 +185,7 @@ def test_request_between(open_unauthenticated: Any, version: int) -> None:
 @sasl(ApiVersionsRequest, why=WHY)
 def test_api_versions_between(open_unauthenticated: Any, version: int) -> None:
     """ApiVersions between SaslHandshake and SaslAuthenticate returns ILLEGAL_SASL_STATE, and the connection is closed."""
-    connection = greeted(open_unauthenticated())
+    connection = after_handshake(open_unauthenticated())
     assert connection.request(VERSIONS, version).error_code == ErrorCode.ILLEGAL_SASL_STATE
     assert connection.wait_closed()
 
@@ -193,7 +193,7 @@ def test_api_versions_between(open_unauthenticated: Any, version: int) -> None:
 @sasl(ApiVersionsRequest, why=WHY)
 def test_api_versions_afterwards(kafka: Kafka, open_unauthenticated: Any, version: int) -> None:
     """After authentication, a client can send ApiVersions any number of times."""
-    connection = logged_in(kafka, open_unauthenticated())
+    connection = authenticated(kafka, open_unauthenticated())
     assert connection.request(VERSIONS, version).error_code == 0
     assert connection.request(VERSIONS, version).error_code == 0
 
@@ -201,9 +201,9 @@ def test_api_versions_afterwards(kafka: Kafka, open_unauthenticated: Any, versio
 @sasl(SaslAuthenticateRequest, why="KafkaApis.handleSaslAuthenticateRequest")
 def test_authenticate_again(kafka: Kafka, open_unauthenticated: Any, version: int) -> None:
     """After authentication, SaslAuthenticate without a new handshake returns ILLEGAL_SASL_STATE. The session stays valid."""
-    connection = logged_in(kafka, open_unauthenticated())
+    connection = authenticated(kafka, open_unauthenticated())
     assert token(connection, plain(kafka), version).error_code == ErrorCode.ILLEGAL_SASL_STATE
-    assert works(connection)
+    assert is_authenticated(connection)
 
 
 @case(
@@ -217,9 +217,9 @@ def test_handshake_again(kafka: Kafka, open_unauthenticated: Any, version: int) 
     """With connections.max.reauth.ms=0, SaslHandshake after authentication returns ILLEGAL_SASL_STATE. The session
     stays valid.
     """
-    connection = logged_in(kafka, open_unauthenticated())
+    connection = authenticated(kafka, open_unauthenticated())
     assert handshake(connection, version=version).error_code == ErrorCode.ILLEGAL_SASL_STATE
-    assert works(connection)
+    assert is_authenticated(connection)
 
 
 # --- PLAIN
@@ -228,10 +228,10 @@ def test_handshake_again(kafka: Kafka, open_unauthenticated: Any, version: int) 
 @plainly(why="RFC 4616")
 def test_plain(kafka: Kafka, open_unauthenticated: Any, version: int) -> None:
     """SASL/PLAIN with the correct password succeeds with no error message and empty auth_bytes."""
-    connection = greeted(open_unauthenticated())
+    connection = after_handshake(open_unauthenticated())
     response = token(connection, plain(kafka), version)
     assert (response.error_code, response.error_message or "", bytes(response.auth_bytes)) == (0, "", b"")
-    assert works(connection)
+    assert is_authenticated(connection)
 
 
 @case(
@@ -244,14 +244,14 @@ def test_plain(kafka: Kafka, open_unauthenticated: Any, version: int) -> None:
 )
 def test_no_lifetime(kafka: Kafka, open_unauthenticated: Any, version: int) -> None:
     """With connections.max.reauth.ms=0, session_lifetime_ms is 0, which means that the session does not expire."""
-    connection = greeted(open_unauthenticated())
+    connection = after_handshake(open_unauthenticated())
     assert token(connection, plain(kafka), version).session_lifetime_ms == 0
 
 
 @plainly(why="RFC 4616")
 def test_plain_with_own_authorization_id(kafka: Kafka, open_unauthenticated: Any, version: int) -> None:
     """SASL/PLAIN accepts an authorization ID that equals the user name."""
-    connection = greeted(open_unauthenticated())
+    connection = after_handshake(open_unauthenticated())
     assert token(connection, b"alice" + plain(kafka), version).error_code == 0
 
 
@@ -276,7 +276,7 @@ def test_plain_refused(kafka: Kafka, open_unauthenticated: Any, data: bytes) -> 
     """Wrong or malformed PLAIN credentials return SASL_AUTHENTICATION_FAILED with a message that does not contain the
     password, and the connection is closed.
     """
-    connection = greeted(open_unauthenticated())
+    connection = after_handshake(open_unauthenticated())
     response = token(connection, data.replace(b"SECRET", secret(kafka)))
     assert (response.error_code, bytes(response.auth_bytes)) == REFUSED
     assert response.error_message
@@ -289,7 +289,7 @@ def test_unknown_user_and_wrong_password_look_alike(open_unauthenticated: Any) -
     """A wrong password and an unknown user return the same error message."""
     messages = set()
     for data in (b"\0alice\0wrong", b"\0nobody\0wrong"):
-        connection = greeted(open_unauthenticated())
+        connection = after_handshake(open_unauthenticated())
         messages.add(token(connection, data).error_message)
     assert len(messages) == 1
 
@@ -324,7 +324,7 @@ def test_scram_authenticates(kafka: Kafka, open_unauthenticated: Any) -> None:
     exchange = Exchange(kafka, connection)
     response = token(connection, exchange.final(exchange.parts["r"]))
     assert (response.error_code, bytes(response.auth_bytes)[:2]) == (0, b"v=")
-    assert works(connection)
+    assert is_authenticated(connection)
 
 
 @pytest.mark.parametrize(
@@ -345,7 +345,7 @@ def test_scram_first_refused(open_unauthenticated: Any, data: bytes) -> None:
     """A client-first message that is malformed, requests channel binding or names another authorization ID returns
     SASL_AUTHENTICATION_FAILED, and the connection is closed.
     """
-    connection = greeted(open_unauthenticated(), "SCRAM-SHA-256")
+    connection = after_handshake(open_unauthenticated(), "SCRAM-SHA-256")
     response = token(connection, data)
     assert (response.error_code, bytes(response.auth_bytes)) == REFUSED
     assert response.error_message
@@ -363,7 +363,7 @@ def test_scram_first_refused(open_unauthenticated: Any, data: bytes) -> None:
 )
 def test_scram_unknown_user(open_unauthenticated: Any) -> None:
     """An unknown user gets SASL_AUTHENTICATION_FAILED, either immediately or, to hide which users exist, after the proof."""
-    connection = greeted(open_unauthenticated(), "SCRAM-SHA-256")
+    connection = after_handshake(open_unauthenticated(), "SCRAM-SHA-256")
     response = token(connection, b"n,,n=nobody,r=fyko")
     if not response.error_code:
         nonce = bytes(response.auth_bytes).partition(b",")[0]
@@ -377,7 +377,7 @@ def test_scram_unknown_user(open_unauthenticated: Any) -> None:
 def test_scram_extensions(open_unauthenticated: Any) -> None:
     """SCRAM accepts an authorization ID that equals the user name, and ignores unknown extensions."""
     for data in (b"n,a=alice,n=alice,r=fyko", b"n,,n=alice,r=fyko,colour=blue"):
-        connection = greeted(open_unauthenticated(), "SCRAM-SHA-256")
+        connection = after_handshake(open_unauthenticated(), "SCRAM-SHA-256")
         assert token(connection, data).auth_bytes.startswith(b"r=fyko")
 
 
@@ -433,6 +433,6 @@ def test_over_tls(open_unauthenticated: Any, version: int) -> None:
 )
 def test_sasl_over_tls(kafka: Kafka, open_unauthenticated: Any, version: int) -> None:
     """SASL authentication on a SASL_SSL listener works as it does on SASL_PLAINTEXT."""
-    connection = greeted(open_unauthenticated("SASL_SSL", tls=True))
+    connection = after_handshake(open_unauthenticated("SASL_SSL", tls=True))
     assert token(connection, plain(kafka), version).error_code == 0
-    assert works(connection)
+    assert is_authenticated(connection)

@@ -35,7 +35,7 @@ def test_topic_lifecycle(kafka: Kafka) -> None:
     """With kafkactl's API versions, a client can create a topic, add partitions, alter a config and delete the topic."""
     ctl, name = KAFKACTL.at(kafka), kafka.name("ctl")
     assert create_one(ctl, name).error_code == 0
-    kafka.wait_led(name, 1)
+    kafka.wait_for_leaders(name, 1)
     (more,) = ctl.request(
         CreatePartitionsRequest(
             topics=[CreatePartitionsTopic(name=name, count=3, assignments=None)], timeout_ms=10_000

@@ -5,14 +5,14 @@ from __future__ import annotations
 import pytest
 
 from pykbroker_conformance.frame import Kafka, Topic, case, eventually
-from pykbroker_conformance.frame.brokers import STARTING
-from pykbroker_conformance.frame.consumer_groups import NEW_GROUPS, joined
+from pykbroker_conformance.frame.brokers import COORDINATOR_NOT_READY
+from pykbroker_conformance.frame.consumer_groups import CONSUMER_GROUPS, joined
 from pykbroker_conformance.frame.groups import commit, committed, fetched, stable
 from pykbroker_conformance.frame.transactions import (
     TRANSACTION_APIS,
     committed_values,
     idempotent,
-    refusal,
+    rejection_code,
     transactional,
 )
 from wire.errors import ErrorCode
@@ -183,7 +183,7 @@ def test_offsets_of_a_group_that_was_not_added(kafka: Kafka) -> None:
     topic, group, producer = kafka.topic(), kafka.group(), transactional(kafka)
     producer.add(topic)
     wanted = ErrorCode.INVALID_TXN_STATE
-    assert refusal(lambda: producer.commit_offset(group, topic, 5), wanted) == wanted
+    assert rejection_code(lambda: producer.commit_offset(group, topic, 5), wanted) == wanted
 
 
 @case(TxnOffsetCommitRequest, versions="4", feature="transactions", why=VERIFICATION, also=ALSO)
@@ -192,7 +192,7 @@ def test_offsets_of_a_group_that_was_not_added_are_abortable(kafka: Kafka) -> No
     topic, group, producer = kafka.topic(), kafka.group(), transactional(kafka)
     producer.add(topic)
     wanted = ErrorCode.TRANSACTION_ABORTABLE
-    assert refusal(lambda: producer.commit_offset(group, topic, 5), wanted) == wanted
+    assert rejection_code(lambda: producer.commit_offset(group, topic, 5), wanted) == wanted
 
 
 @case(TxnOffsetCommitRequest, versions="5+", feature="transactions v2", why=VERIFICATION, also=ALSO)
@@ -247,7 +247,7 @@ def test_unknown_topics_and_partitions(kafka: Kafka, version: int) -> None:
         (known, 4): unknown,
         (other, 0): ErrorCode.UNKNOWN_TOPIC_ID if by_id else unknown,
     }
-    found = eventually(lambda: None if STARTING.intersection((got := codes()).values()) else got)
+    found = eventually(lambda: None if COORDINATOR_NOT_READY.intersection((got := codes()).values()) else got)
     assert found == expected
     producer.commit()
     assert eventually(lambda: offset_of(kafka, group, topic) == 8)
@@ -381,7 +381,7 @@ def test_a_generation_of_a_group_that_does_not_exist(kafka: Kafka, version: int)
     feature="transactions",
     why="KIP-1319; ConsumerGroup.validateOffsetCommit",
     also=(*ALSO, ConsumerGroupHeartbeatRequest),
-    needs=NEW_GROUPS,
+    needs=CONSUMER_GROUPS,
 )
 def test_a_member_of_a_consumer_group(kafka: Kafka, version: int) -> None:
     """A consumer group (KIP-848) member commits with its member epoch. A higher epoch returns ILLEGAL_GENERATION, or
@@ -402,7 +402,7 @@ def test_a_member_of_a_consumer_group(kafka: Kafka, version: int) -> None:
     feature="consumer groups",
     why="KIP-848; ConsumerGroup.validateOffsetCommit",
     also=(*ALSO, ConsumerGroupHeartbeatRequest),
-    needs=NEW_GROUPS,
+    needs=CONSUMER_GROUPS,
 )
 def test_group_id_alone_in_a_consumer_group(kafka: Kafka) -> None:
     """A commit without a member ID and generation succeeds while a consumer group (KIP-848) has members."""

@@ -13,7 +13,7 @@ from pykbroker_conformance.frame.transactions import (
     active_producers,
     committed_values,
     idempotent,
-    refusal,
+    rejection_code,
     transactional,
 )
 from wire.errors import ErrorCode
@@ -41,7 +41,7 @@ def test_a_partition_that_was_not_added(kafka: Kafka) -> None:
     topic, producer = kafka.topic(partitions=2), transactional(kafka)
     producer.add(topic, 1)
     wanted = ErrorCode.INVALID_TXN_STATE
-    assert refusal(lambda: producer.send(topic, b"x").error_code, wanted) == wanted
+    assert rejection_code(lambda: producer.send(topic, b"x").error_code, wanted) == wanted
     assert kafka.offset(topic) == 0
 
 
@@ -51,7 +51,7 @@ def test_a_partition_that_was_not_added_is_abortable(kafka: Kafka) -> None:
     topic, producer = kafka.topic(partitions=2), transactional(kafka)
     producer.add(topic, 1)
     wanted = ErrorCode.TRANSACTION_ABORTABLE
-    assert refusal(lambda: producer.send(topic, b"x").error_code, wanted) == wanted
+    assert rejection_code(lambda: producer.send(topic, b"x").error_code, wanted) == wanted
     assert kafka.offset(topic) == 0
 
 
@@ -193,7 +193,7 @@ def test_a_late_repetition(kafka: Kafka) -> None:
     producer.write(topic, b"a")
     producer.commit(version=4)
     wanted = ErrorCode.INVALID_TXN_STATE
-    assert refusal(lambda: producer.send(topic, b"a", sequence=0).error_code, wanted) == wanted
+    assert rejection_code(lambda: producer.send(topic, b"a", sequence=0).error_code, wanted) == wanted
     assert kafka.offset(topic) == 2
 
 

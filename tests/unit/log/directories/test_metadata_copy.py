@@ -15,7 +15,7 @@ from pykbroker.testing.simulated.disk import MemoryDisk
 
 
 def test_latest_copy_is_used() -> None:
-    disk = MemoryDisk.holding({f"/old/{FILE_NAME}": b"1 transactions 70\n1\n/a old\n", "/new/x": b""})
+    disk = MemoryDisk.from_contents({f"/old/{FILE_NAME}": b"1 transactions 70\n1\n/a old\n", "/new/x": b""})
     assert read(disk, ["/old", "/new"]) == MetadataCopy(ChangeCount(70, "transactions"), {"/a": b"old"})
     write(disk, ["/new"], MetadataCopy(ChangeCount(5, "transactions", 1), {"/a": b"new"}))
     for paths in (["/old", "/new"], ["/new", "/old"]):
@@ -25,13 +25,13 @@ def test_latest_copy_is_used() -> None:
 
 def test_torn_copy_is_ignored() -> None:
     for data in (b"", b"\0" * 50, b"1 transactions 7\n2\n/a x\n", b"1 transactions 7\n/a x\n"):
-        assert read(MemoryDisk.holding({f"/d/{FILE_NAME}": data}), ["/d"]).znodes == {}
-    disk = MemoryDisk.holding({"/d/x": b""})
+        assert read(MemoryDisk.from_contents({f"/d/{FILE_NAME}": data}), ["/d"]).znodes == {}
+    disk = MemoryDisk.from_contents({"/d/x": b""})
     write(disk, ["/d"], MetadataCopy(ChangeCount(5, "transactions"), {"/a": b"new", "/b": b"other"}))
     whole = disk.read(f"/d/{FILE_NAME}")
     for position in range(whole.index(b"\n") + 1, len(whole)):
         torn = whole[:position] + bytes(len(whole) - position)
-        assert read(MemoryDisk.holding({f"/d/{FILE_NAME}": torn}), ["/d"]) == MetadataCopy()
+        assert read(MemoryDisk.from_contents({f"/d/{FILE_NAME}": torn}), ["/d"]) == MetadataCopy()
 
 
 def test_copy_round_trips_with_its_servers_and_version() -> None:

@@ -28,7 +28,7 @@ def disk(
 ) -> MemoryDisk:
     """Return the file system as process 7 sees it. The process name contains spaces and a parenthesis."""
     stat = f"7 (a b) c) {state} {' 0' * 18} {started} 0\n".encode()
-    files = kind.holding(
+    files = kind.from_contents(
         {"/etc/machine-id": f"{machine}\n".encode(), "/proc/self/stat": stat, "/proc/7/stat": stat}
     )
     files.boot_id = boot

@@ -89,7 +89,7 @@ def test_kill_releases_locks_and_detaches_open_files() -> None:
 
 
 def test_power_cut_after_a_kill_loses_the_unsynced_writes() -> None:
-    disk = MemoryDisk.holding({"/d/f": b"synced"})
+    disk = MemoryDisk.from_contents({"/d/f": b"synced"})
     file = disk.open("/d/f")
     file.pwritev([b"lost"], 4, 0)
     disk.atomic_write("/d/new", b"", durable=False)

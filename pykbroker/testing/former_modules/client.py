@@ -1,1 +1,0 @@
-from pykbroker.testing.simulated.client import *  # noqa: F403

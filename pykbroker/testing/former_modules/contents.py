@@ -1,1 +1,0 @@
-from pykbroker.testing.data.contents import *  # noqa: F403

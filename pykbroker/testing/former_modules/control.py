@@ -1,1 +1,0 @@
-from pykbroker.testing.control_port.control import *  # noqa: F403

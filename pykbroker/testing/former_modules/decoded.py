@@ -1,1 +1,0 @@
-from pykbroker.testing.data.decoded import *  # noqa: F403

@@ -1,1 +1,0 @@
-from pykbroker.testing.simulated.disk import *  # noqa: F403

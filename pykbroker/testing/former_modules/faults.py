@@ -1,1 +1,0 @@
-from pykbroker.testing.fault_injection.faults import *  # noqa: F403

@@ -1,1 +1,0 @@
-from pykbroker.testing.fault_injection.request_faults import *  # noqa: F403

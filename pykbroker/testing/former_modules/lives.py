@@ -1,5 +1,0 @@
-"""Keeps the former import path of `BrokerDownError` working."""
-
-from pykbroker.testing.hosting.supervisor import BrokerDownError
-
-IsDown = BrokerDownError

@@ -1,1 +1,0 @@
-from pykbroker.testing.simulated.network import *  # noqa: F403

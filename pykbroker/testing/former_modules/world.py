@@ -1,1 +1,0 @@
-from pykbroker.testing.simulated.world import *  # noqa: F403
