@@ -551,9 +551,12 @@ class Partition:
 
     def is_stored(self, offset: int, truncations: int) -> bool:
         """Return whether the records before `offset` may be acknowledged with `acks=1` (invariant 3)."""
+        # After a truncation, the high watermark may cover another leader's records at these offsets (invariant 4).
+        if self.log.truncations != truncations:
+            raise self._not_leader_error()
         if self.high_watermark >= offset:
             return True
-        if not self.is_leader or self.log.truncations != truncations:
+        if not self.is_leader:
             raise self._not_leader_error()
         if self.flush_messages and self.awaits_flush(offset):
             return False

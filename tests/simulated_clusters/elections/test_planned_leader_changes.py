@@ -11,6 +11,7 @@ from pykbroker.errors import ApiError
 from pykbroker.server.controller.planned_changes import RESPONSE_TIMEOUT_S
 from pykbroker.server.partitions.yielding import MAX_STALL_MS, MAX_YIELD_MS, REJECTION_MS
 from tests.support.world.admin import create_topic_on
+from tests.support.world.client import batch_of, topic_data
 from tests.support.world.cluster import UNLIMITED_RETENTION
 from tests.support.world.decorators import on_cluster
 from wire.errors import ErrorCode
@@ -277,6 +278,46 @@ async def test_slow_write_of_the_change_loses_nothing(cluster, monkeypatch):
     monkeypatch.setattr(state_machine, "_commit", commit_after_a_write)
     assert await elect(cluster) is None
     assert acknowledged == [1]
+
+
+@on_cluster(SETTINGS, brokers=4, delay_s=0.001)
+async def test_truncated_write_fails_while_its_request_waits_for_another_partition(cluster, monkeypatch):
+    """The request examines t only after the former leader has fetched another record at the same offset."""
+    leader, preferred = await with_other_preferred_leader(cluster)
+    hung = cluster.others(cluster.controller)[2]
+    await create_topic_on(cluster, "slow", leader, hung)
+    await cluster.produce("slow", b"first")
+    replicas = cluster.brokers[leader].replicas
+    partition = replicas.partition(*KEY)
+    slow = replicas.partition("slow", 0)
+    cluster.block_link(leader, preferred)
+    cluster.pause(hung)
+    slow.yield_leadership(slow.leader_epoch)
+
+    async def write_to_both():
+        data = [topic_data(topic, batch_of(b"old")) for topic in ("slow", "t")]
+        response = await cluster.request(leader, "Produce", 9, acks=1, timeout_ms=30_000, topic_data=data)
+        errors = {each.name: each.partition_responses[0].error_code for each in response.responses}
+        assert errors == {"slow": ErrorCode.NONE, "t": ErrorCode.NOT_LEADER_OR_FOLLOWER}
+
+    state_machine = cluster.brokers[cluster.controller].controller.state_machine
+    commit = state_machine._commit
+
+    async def commit_after_the_append(image):
+        monkeypatch.undo()
+        await trio.sleep(REJECTION_MS / 1000)
+        nursery.start_soon(write_to_both)
+        await cluster.wait_until(lambda: partition.log_end_offset == 1)
+        await commit(image)
+
+    async with trio.open_nursery() as nursery:
+        monkeypatch.setattr(state_machine, "_commit", commit_after_the_append)
+        assert await elect(cluster) is None
+        cluster.heal()
+        await cluster.produce("t", b"new")
+        await cluster.wait_until(lambda: partition.high_watermark == 1)
+        assert await cluster.consume("t") == [b"new"]
+        cluster.resume(hung)
 
 
 @on_cluster(SETTINGS, delay_s=0.001)
