@@ -54,7 +54,10 @@ class KafkaMixin(Base):
         super().setUp()
 
     def doCleanups(self) -> None:
-        # A test that was skipped or has failed may have ended before it could use its faults.
+        """Discard the checks of a test that was skipped or has failed, and so may not have reached its faults.
+
+        :meta private:
+        """
         outcome = getattr(self, "_outcome", None)
         has_ended_early = outcome is not None and (not outcome.success or outcome.expectedFailure)
         if has_ended_early and hasattr(self, "kafka_broker"):
