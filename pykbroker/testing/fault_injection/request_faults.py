@@ -41,7 +41,7 @@ def request_fault(
         return self.faults.add(make.__name__, given, self, action)
 
     REQUEST_FAULTS[make.__name__] = method
-    return method
+    return REQUEST_FAULTS[make.__name__]
 
 
 def parse_error_code(error: str) -> ErrorCode:
