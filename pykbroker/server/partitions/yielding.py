@@ -14,7 +14,8 @@ For an election or a reassignment, the controller requests it (controller/planne
 
 A successor that lacks acknowledged records, and has fetched none for MAX_STALL_MS, is *stalled*. It may stay in the ISR for
 `replica.lag.time.max.ms`, and writes must not wait that long. So the leader does not yield to it, and reports the change as
-not safe, which makes the controller leave it out.
+not safe, which makes the controller leave it out. A successor that fetches again after a stall is only slow, and would
+stall in every attempt. So each such stall doubles its limit, for the rest of the leader epoch.
 
 Unlike a suspended leader, it keeps serving consumers, coordinators and writes with `acks=all`. They lose nothing by the
 change, and each rejection would cost them a backoff.
@@ -60,6 +61,14 @@ class Yielding(NamedTuple):
         return now_ms - self.since_ms >= MAX_YIELD_MS
 
 
+class Stall(NamedTuple):
+    """A successor had made no progress after `progress_ms` when `limit_ms` had passed."""
+
+    leader_epoch: int
+    progress_ms: int
+    limit_ms: int
+
+
 async def yield_leaderships(
     changes: Iterable[PlannedChange], find_partition: Callable[[bytes, int], Partition]
 ) -> list[PlannedChange]:
@@ -74,7 +83,7 @@ async def yield_leaderships(
                 partitions[change] = partition
 
     for change, partition in partitions.items():
-        if is_stalled(partition, change.successor):
+        if detect_stall(partition, change.successor):
             stalled.add(change)
             partition.stop_yielding()
         else:
@@ -87,7 +96,8 @@ async def yield_leaderships(
     return sorted(stalled.union(lagging))
 
 
-def is_stalled(partition: Partition, successor: int) -> bool:
+def detect_stall(partition: Partition, successor: int) -> bool:
+    """Return whether the successor is stalled, and record a new stall in the partition."""
     if partition.followers is None or not partition.count_missing_on(successor):
         return False
     follower = partition.followers.followers.get(successor)
@@ -95,7 +105,17 @@ def is_stalled(partition: Partition, successor: int) -> bool:
         return False
     # An ISR member counts as caught up at the start of the leader epoch.
     last_progress_ms = max(follower.progress_ms, follower.caught_up_ms)
-    return partition.clock.monotonic_ms() - last_progress_ms >= MAX_STALL_MS
+
+    limit_ms = MAX_STALL_MS
+    earlier = partition.last_stall
+    if earlier is not None and earlier.leader_epoch == partition.leader_epoch:
+        if earlier.progress_ms == last_progress_ms:
+            return True
+        limit_ms = 2 * earlier.limit_ms
+    if partition.clock.monotonic_ms() - last_progress_ms < limit_ms:
+        return False
+    partition.last_stall = Stall(partition.leader_epoch, last_progress_ms, limit_ms)
+    return True
 
 
 async def wait_until_replicated(

@@ -9,6 +9,7 @@ import trio
 from pykbroker.api.handlers import update_metadata
 from pykbroker.errors import ApiError
 from pykbroker.server.controller.planned_changes import RESPONSE_TIMEOUT_S
+from pykbroker.server.partitions.log_flusher import LogFlusher
 from pykbroker.server.partitions.yielding import MAX_STALL_MS, MAX_YIELD_MS, REJECTION_MS
 from tests.support.world.admin import create_topic_on
 from tests.support.world.client import batch_of, topic_data
@@ -194,6 +195,32 @@ async def test_stalled_successor_does_not_block_writes(cluster, change):
     await cluster.wait_until(lambda: leader_of(cluster) == preferred)
     await trio.sleep(1)
     assert await cluster.consume("t") == [b"v"] * 51
+
+
+@on_cluster(SETTINGS, delay_s=0.001)
+async def test_successor_that_is_slower_than_the_stall_limit_takes_over(cluster, monkeypatch):
+    old, new = cluster.others(cluster.controller)
+    await create_topic_on(cluster, "t", old)
+    run_flush = LogFlusher._run_in_task
+
+    async def flush_slowly(self, flush, job):
+        if flush.partition.broker_id == new:
+            await trio.sleep(MAX_STALL_MS / 1000 + 1)
+        await run_flush(self, flush, job)
+
+    monkeypatch.setattr(LogFlusher, "_run_in_task", flush_slowly)
+    acknowledged = [b"first"]
+    assert not await write(cluster, old, b"first")
+    await cluster.brokers[cluster.controller].controller.state_machine.reassign({KEY: (new,)})
+    with trio.fail_after(40):
+        while leader_of(cluster) == old:
+            value = b"%d" % len(acknowledged)
+            if not await write(cluster, old, value):
+                acknowledged.append(value)
+            await trio.sleep(0.1)
+
+    await trio.sleep(15)
+    assert await cluster.consume("t") == acknowledged
 
 
 @on_cluster(SETTINGS, delay_s=0.001)
