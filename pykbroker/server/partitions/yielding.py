@@ -64,6 +64,7 @@ class Yielding(NamedTuple):
 class Stall(NamedTuple):
     """A successor had made no progress after `progress_ms` when `limit_ms` had passed."""
 
+    successor: int
     leader_epoch: int
     progress_ms: int
     limit_ms: int
@@ -108,13 +109,16 @@ def detect_stall(partition: Partition, successor: int) -> bool:
 
     limit_ms = MAX_STALL_MS
     earlier = partition.last_stall
-    if earlier is not None and earlier.leader_epoch == partition.leader_epoch:
+    if earlier is not None and (earlier.successor, earlier.leader_epoch) == (
+        successor,
+        partition.leader_epoch,
+    ):
         if earlier.progress_ms == last_progress_ms:
             return True
         limit_ms = 2 * earlier.limit_ms
     if partition.clock.monotonic_ms() - last_progress_ms < limit_ms:
         return False
-    partition.last_stall = Stall(partition.leader_epoch, last_progress_ms, limit_ms)
+    partition.last_stall = Stall(successor, partition.leader_epoch, last_progress_ms, limit_ms)
     return True
 
 
