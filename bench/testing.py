@@ -24,7 +24,7 @@ from confluent_kafka import Consumer, Producer
 from procfs import resident_mb
 
 from pykbroker.testing import Broker
-from pykbroker.testing.control_port.control import Control
+from pykbroker.testing.control_port.control import ControlPort
 
 TIMEOUT_S = 30
 WORKERS = 8
@@ -61,7 +61,7 @@ def first_record() -> None:
         produce(broker.bootstrap_servers)
 
 
-def first_record_via_control_port(control: Control) -> None:
+def first_record_via_control_port(control: ControlPort) -> None:
     """Create and delete a broker over HTTP, as a test in another language would."""
     connection = HTTPConnection("127.0.0.1", control.port, timeout=TIMEOUT_S)
     connection.request("POST", "/brokers", "{}", {"Content-Type": "application/json"})
@@ -125,7 +125,7 @@ def measure(rounds: int) -> Stopwatch:
     for _ in range(rounds):
         watch.time("start to first acknowledged record, and stop", first_record)
         watch.time("the same with librdkafka's mock", lambda: produce("", **{"test.mock.num.brokers": 1}))
-    with Broker() as broker, Control(broker) as control:
+    with Broker() as broker, ControlPort(broker) as control:
         first_record_via_control_port(control)
         for _ in range(rounds):
             one_test(watch, broker)

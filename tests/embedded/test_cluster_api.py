@@ -277,10 +277,10 @@ def test_clear_aborts_a_transaction_whose_coordinator_moves(monkeypatch: pytest.
             assert producer.add_offsets("billing") == ErrorCode.PRODUCER_FENCED
 
 
-def test_follower_is_selected_by_its_client_id_without_the_marker(cluster: Cluster) -> None:
+def test_follower_is_selected_by_its_client_id(cluster: Cluster) -> None:
     cluster.produce("followed", "first")
     leader = cluster.leader("followed")
-    client_id = f"broker-{(leader.id + 1) % 3}-fetcher-0"
+    client_id = f"broker-{(leader.id + 1) % 3}-pykbroker.internal-fetcher-0"
     with leader.faults.on("Fetch", client_id=client_id).delay(0) as fault:
         cluster.produce("followed", "second")
     assert fault.hits > 0

@@ -97,7 +97,9 @@ def test_kafka_python_revokes_everything(broker, options):
     )
     try:
         consumer.subscribe(["t"], listener=changes)
-        check_rebalance(broker, changes, lambda: consumer.poll(50), 1, 1)
+        # kafka-python can join before it has the topic's metadata, and then assigns nothing.
+        eventually(lambda: consumer.partitions_for_topic("t"))
+        check_rebalance(broker, changes, lambda: consumer.poll(500), 1, 1)
     finally:
         consumer.close()
 

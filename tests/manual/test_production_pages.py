@@ -14,7 +14,7 @@ import sys
 import threading
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import ExitStack, closing, contextmanager, suppress
 from pathlib import Path
 from typing import Any
 from urllib.request import urlopen
@@ -27,7 +27,7 @@ from pykbroker.tls.dev_certificates import create_certificates
 from tests.support.processes.doc_examples import DOCS, blocks, check_output
 from tests.support.processes.procedures import numbered_steps
 from tests.support.processes.process import ENVIRON
-from tests.support.waiting import DEADLINE_S
+from tests.support.waiting import DEADLINE_S, eventually
 
 DEPLOY = DOCS / "deploy"
 NODES = (1, 2, 3)
@@ -234,7 +234,7 @@ def test_installation_and_rotations_lose_no_write(tmp_path: Path) -> None:
     latencies: list[float] = []
     try:
         install(machines, old)
-        check_alert_metrics(machines)
+        check_alert_metrics(machines, old.ca)
         with producing(machines.client_settings(old.ca), latencies):
             first, *others = numbered_steps("rotation.md", "Change the nodes' password")
             machines.follow(first)
@@ -331,15 +331,22 @@ def test_voter_is_replaced_without_an_error_or_a_failed_transaction(tmp_path: Pa
         machines.kill()
 
 
-def check_alert_metrics(machines: SystemdNodes) -> None:
+def metric_names(machines: SystemdNodes) -> set[str]:
     pages = ""
     for node in NODES:
         with urlopen(
             f"http://127.0.0.1:{machines.ports[node, 9308]}/metrics", timeout=DEADLINE_S
         ) as response:
             pages += response.read().decode()
+    return set(re.findall(r"^\w+", pages, re.MULTILINE))
+
+
+def check_alert_metrics(machines: SystemdNodes, ca: str) -> None:
+    # Only a group with an offset has samples.
+    with closing(Consumer(machines.client_settings(ca) | {"group.id": "watched"})) as consumer:
+        consumer.commit(offsets=[TopicPartition("orders", 0, 0)], asynchronous=False)
     (group,) = yaml.safe_load((DEPLOY / "alerts.yml").read_text())["groups"]
     names = {name for rule in group["rules"] for name in re.findall(r"(?:kafka|pykbroker)_\w+", rule["expr"])}
     assert names
     names.remove("pykbroker_log_damaged")  # Only a damaged replica has a sample.
-    assert names <= set(re.findall(r"^\w+", pages, re.MULTILINE))
+    eventually(lambda: names <= metric_names(machines))

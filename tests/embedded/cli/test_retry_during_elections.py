@@ -60,7 +60,9 @@ def test_list_offsets_repeats_only_the_moved_partition_at_its_new_leader() -> No
         return SimpleNamespace(topics=[SimpleNamespace(name="orders", partitions=[row])])
 
     nodes: list[int] = []
-    cluster: Any = SimpleNamespace(send=send, metadata=lambda _: SimpleNamespace(topics=[orders(1, 3)]))
+    cluster: Any = SimpleNamespace(
+        send=send, skips=lambda _: False, metadata=lambda _: SimpleNamespace(topics=[orders(1, 3)])
+    )
     assert list_offsets(cluster, [orders(1, 2)], LATEST) == {("orders", 0): 10, ("orders", 1): 30}
     assert nodes == [1, 2, 3]
 

@@ -271,12 +271,12 @@ def test_control_port(monkeypatch: pytest.MonkeyPatch) -> None:
     warnings: list[str] = []
     monkeypatch.setattr(control.logger, "warning", lambda text, *_: warnings.append(text))
     with Broker(sasl="PLAIN") as broker:
-        with control.Control(broker) as port:
+        with control.ControlPort(broker) as port:
             assert is_loopback_only(port.port)
             assert (get(f"{port.url}/topics"), get(f"{port.url}/topics", Origin="http://a")) == (200, 403)
         assert not warnings
         monkeypatch.setattr(control, "is_loopback", lambda host: False)
-        control.Control(broker).close()
+        control.ControlPort(broker).close()
     assert "has no authentication" in warnings[0]
 
 

@@ -31,7 +31,8 @@ def client(server: ServerProcess) -> ClientStore:
 
 
 async def test_acknowledged_writes_and_sessions_survive_sigkill(tmp_path: Path) -> None:
-    server = start(tmp_path)
+    # The system could give a port of its own choice to another process while the server is down.
+    server = start(tmp_path, f"127.0.0.1:{free_port()}")
     store = client(server)
     states: list[KeeperState] = []
     store.listen(states.append)
