@@ -16,7 +16,7 @@ from pykbroker.config.file_view import HOST_FILES
 from pykbroker.config.kraft_quorum import VOTERS, Voter, parse_voters
 from pykbroker.config.loading import LoadedSettings
 from pykbroker.config.normalization import has_placeholder, normalize_value, with_canonical_names
-from pykbroker.config.properties import parse_properties
+from pykbroker.config.properties import parse_properties_file
 from pykbroker.errors import StartError
 from pykbroker.machine.threads import run_abandonable
 from pykbroker.program_log import get_logger
@@ -87,7 +87,7 @@ class VotersFile:
     def _read_text(self) -> str:
         if not os.path.isfile(self._path):  # Opening a pipe would block.
             raise ValueError("it is missing, or is not a regular file")
-        return HOST_FILES.read_text(self._path, "--config", "latin-1")
+        return HOST_FILES.read_text(self._path, "--config", errors="surrogateescape")
 
     def _report(self, problem: str) -> None:
         # A file that has just started the node is no cause for a warning, even if it cannot be read again.
@@ -98,4 +98,4 @@ class VotersFile:
 
 
 def _value_in(text: str) -> str | None:
-    return with_canonical_names(parse_properties(text)).get(VOTERS)
+    return with_canonical_names(parse_properties_file(text)).get(VOTERS)

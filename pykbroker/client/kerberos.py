@@ -54,7 +54,7 @@ def client_credentials(values: Mapping[str, str]) -> SaslCredentials:
 def client_section(path: str) -> str:
     """Return the section for clients of a JAAS file, which is empty if there is none."""
     try:
-        return parse_sections(read_text(path, JAAS_PROPERTY, code_page="latin-1")).get(SECTION, "")
+        return parse_sections(read_text(path, JAAS_PROPERTY, errors="replace")).get(SECTION, "")
     except ValueError as error:
         raise ConfigError(JAAS_PROPERTY, path, f"{error}; correct that file, or remove the option") from None
 

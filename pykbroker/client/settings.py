@@ -29,7 +29,7 @@ from pykbroker.client.setting_names import (
 from pykbroker.config.broker import BrokerConfig
 from pykbroker.config.listener_settings import ListenerSettings
 from pykbroker.config.listeners import PROTOCOLS
-from pykbroker.config.properties import parse_properties
+from pykbroker.config.properties import parse_properties_file
 from pykbroker.errors import ConfigError, ExitCode, StartError
 from pykbroker.text.files import read_text
 from pykbroker.text.paths import parse_path
@@ -82,7 +82,8 @@ class ClientSettings:
                 self.unknown.append(name)
         for name, content_name in FILE_SETTINGS.items():
             if name in self.values:
-                self.values[content_name] = read_setting_file(name, self.values.pop(name))
+                # The text around PEM blocks can be in any code page.
+                self.values[content_name] = read_text(self.values.pop(name), name, errors="replace")
         if self.values.get(HOSTNAME_VERIFICATION, "").lower() == "none":  # librdkafka's spelling
             self.values[HOSTNAME_VERIFICATION] = ""
         self.protocol = self.values.get("security.protocol", "PLAINTEXT").upper()
@@ -145,8 +146,9 @@ def read_client_settings(path: str | None, overrides: Mapping[str, str] = {}) ->
     """Read a settings file, if there is one, and warn about ignored names. `overrides` come from --command-property."""
     from_file: Mapping[str, str] = {}
     if path is not None:
+        text = read_text(path, "--command-config", errors="surrogateescape")
         try:
-            from_file = parse_properties(EXPORT.sub("", read_setting_file("--command-config", path)))
+            from_file = parse_properties_file(EXPORT.sub("", text))
         except ValueError as error:
             raise StartError(f"--command-config {path}: {error}", ExitCode.CONFIG) from None
     settings = ClientSettings({**from_file, **overrides})
@@ -173,7 +175,3 @@ def parse_path_setting(name: str, value: str) -> str:
         return parse_path(value)
     except ValueError as error:
         raise ConfigError(name, value, str(error)) from None
-
-
-def read_setting_file(setting: str, path: str) -> str:
-    return read_text(path, setting, code_page="latin-1")

@@ -26,9 +26,9 @@ class FileView:
         with open(parse_path(path), "rb") as file:
             return file.read()
 
-    def read_text(self, path: str, named_by: str, code_page: str | None = None) -> str:
+    def read_text(self, path: str, named_by: str, errors: str = "strict") -> str:
         """Return the text of a file, or raise StartError. See `pykbroker.text.files.read_text`."""
-        return read_text(path, named_by, code_page)
+        return read_text(path, named_by, errors)
 
 
 HOST_FILES = FileView()

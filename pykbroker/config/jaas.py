@@ -79,7 +79,10 @@ def quote_value(text: str) -> str:
 
 
 def parse_sections(text: str) -> dict[str, str]:
-    """Return the text of each section of a JAAS file, by name. Raise ValueError like `parse_jaas`."""
+    """Return the text of each section of a JAAS file, by name. Raise ValueError like `parse_jaas`.
+
+    Decode the file with `errors="replace"`, as Java does. A comment can then be in any code page, but an option cannot.
+    """
     reader = JaasScanner(text)
     sections = {}
     while (name := reader.word()) is not None:
@@ -115,6 +118,10 @@ class JaasScanner:
         while (name := self.word()) is not None:
             self.expect("=")
             found[name] = self._value()
+            if "\N{REPLACEMENT CHARACTER}" in name + found[name]:
+                raise self._syntax_error(
+                    "the text must be saved as UTF-8, but an option has another encoding"
+                )
         return found
 
     def word(self) -> str | None:

@@ -24,6 +24,7 @@ def system_properties(options: str) -> dict[str, str]:
 def jaas_sections(path: str, files: FileView) -> list[str] | None:
     """Return the names of the sections in a JAAS file, or None if it cannot be read."""
     try:
-        return [*parse_sections(decode_text(files.read_bytes(path), "latin-1"))]
+        # An option that is not valid UTF-8 must not hide the sections.
+        return [*parse_sections(decode_text(files.read_bytes(path), errors="ignore"))]
     except (OSError, ValueError):
         return None

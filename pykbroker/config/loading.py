@@ -37,7 +37,7 @@ from pykbroker.config.listeners import (
 )
 from pykbroker.config.normalization import has_placeholder, normalize_value, with_canonical_names
 from pykbroker.config.paths import DataPaths
-from pykbroker.config.properties import parse_properties
+from pykbroker.config.properties import parse_properties, parse_properties_file
 from pykbroker.config.property_lines import PropertyLine, parse_lines
 from pykbroker.config.refused_settings import reject_unsupported, reject_unsupported_security
 from pykbroker.config.release_rules import check_static
@@ -160,9 +160,9 @@ def reject_kerberos_in_container(config: BrokerConfig) -> None:
 def file_layer(path: str | None, files: FileView = HOST_FILES) -> Layer:
     if path is None:
         return Layer({}, {})
-    text = files.read_text(path, "--config", "latin-1")  # Java reads properties files as Latin-1.
+    text = files.read_text(path, "--config", errors="surrogateescape")
     try:
-        given = with_canonical_names(parse_properties(text))
+        given = with_canonical_names(parse_properties_file(text))
     except ValueError as error:
         raise StartError(f"--config {path}: {error}", ExitCode.CONFIG) from None
     values = {name: normalize_value(name, value, path) for name, value in given.items()}

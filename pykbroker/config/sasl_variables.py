@@ -106,7 +106,7 @@ def jaas_file_settings(java_options: str, files: FileView) -> dict[str, tuple[st
         return {}
     path = strip_quotes(named[1])
     try:
-        sections = parse_sections(decode_text(files.read_bytes(path), "latin-1"))
+        sections = parse_sections(decode_text(files.read_bytes(path), errors="replace"))
     except OSError as error:
         return {JAAS: (f"{UNUSABLE_FILE_MARK}{path}{UNUSABLE_FILE_MARK}{error.strerror}", "KAFKA_OPTS")}
     except ValueError as error:

@@ -39,9 +39,10 @@ explains a single one. Later sources override earlier ones:
 4. `--set NAME=VALUE`.
 5. A command's other options, such as `--listen`.
 
-The file can be in UTF-8, UTF-16 or Latin-1, with any line endings. A comment needs its own line; a comment after a value
-stops startup. Quotes around a value are removed, also in environment variables. Names can be spelled `Num.Partitions` or
-`NUM_PARTITIONS`, and `~` and `$HOME` are expanded in paths.
+The file can be in UTF-8, UTF-16 or Latin-1, with any line endings. In Windows-1252, a setting with a character that Latin-1
+lacks, such as the euro sign, stops startup. A comment needs its own line; a comment after a value stops startup too. Quotes
+around a value are removed, also in environment variables. Names can be spelled `Num.Partitions` or `NUM_PARTITIONS`, and `~`
+and `$HOME` are expanded in paths.
 
 The *update mode* says how a setting changes: `read-only` needs a restart, `per-broker` can be altered at runtime for one
 broker, `cluster-wide` also for all brokers at once, and `dynamic` for one topic, group or subscription.

@@ -12,7 +12,7 @@ from collections.abc import Mapping
 from typing import NamedTuple
 
 from pykbroker.config.file_view import HOST_FILES, FileView
-from pykbroker.config.properties import parse_properties
+from pykbroker.config.properties import parse_properties_file
 from pykbroker.errors import ConfigError
 from pykbroker.text.words import parse_list
 
@@ -102,7 +102,7 @@ class ZooCfg(NamedTuple):
 def read_properties(path: str, named_by: str, files: FileView = HOST_FILES) -> dict[str, Property]:
     """Read a zoo.cfg. `named_by` is the option or property that error messages name. Raise StartError."""
     try:
-        parsed = parse_properties(files.read_text(path, named_by))
+        parsed = parse_properties_file(files.read_text(path, named_by, errors="surrogateescape"))
     except ValueError as error:
         raise ConfigError(named_by, path, str(error)) from None
     return {name: Property(value.strip()) for name, value in parsed.items()}

@@ -158,12 +158,12 @@ class ContainerFiles(FileView):
         self.read_paths.add(self.real_path(path))
         return super().read_bytes(self.host_path(path) or "")
 
-    def read_text(self, path: str, named_by: str, code_page: str | None = None) -> str:
+    def read_text(self, path: str, named_by: str, errors: str = "strict") -> str:
         data = self._in_memory(path)
         if data is None:
-            return super().read_text(self.require(path, named_by), named_by, code_page)
+            return super().read_text(self.require(path, named_by), named_by, errors)
         try:
-            return decode_text(data, code_page).replace("\r\n", "\n")
+            return decode_text(data, errors).replace("\r\n", "\n")
         except ValueError as error:
             raise StartError(f"{named_by} {path}: {error}", ExitCode.CONFIG) from None
 

@@ -2,7 +2,7 @@
 
 | input | parser |
 |---|---|
-| a whole file or pipe | `files.read_text`, `files.read_first_line`, `files.read_json` |
+| a whole file or pipe | `files.read_text`, `files.read_first_line` |
 | a stream of lines | `lines.InputLines` |
 | JSON | `json_text.parse_json` |
 | a list, a boolean, the name of a setting | `words.parse_list`, `words.parse_bool`, `words.match_name` |

@@ -8,12 +8,14 @@ that has no \n.
 from __future__ import annotations
 
 import codecs
+import json
 from collections.abc import Callable, Iterable, Iterator
 
-from wire.text_encoding import BOMS, detect_encoding
+from wire.text_encoding import has_bom
 
 READ_BYTES = 256 * 1024
 MAX_LINE_BYTES = 128 << 20
+ENCODING_BYTES = 4  # What `json.detect_encoding` looks at.
 MIN_UTF16_BYTES = 8  # The minimum needed to detect UTF-16 without a byte order mark.
 LINE_END_DETECTION_BYTES = 64 * 1024  # After this many bytes without \n, a \r can end a line.
 
@@ -30,13 +32,20 @@ def decode_lines(lines: Iterable[tuple[int, bytes]]) -> Iterator[str]:
             raise ValueError(f"line {number}: invalid UTF-8; save the file as UTF-8") from None
 
 
-def is_certainly_utf16(encoding: str, data: bytes) -> bool:
-    """Return whether data without a byte order mark is certainly UTF-16.
+def is_certainly_utf16(data: bytes, encoding: str) -> bool:
+    """Return whether data without a byte order mark is certainly text in `encoding`, which is a form of UTF-16.
 
-    Records can contain zero bytes too, so nearly all characters must be Latin, and there must be a line ending.
+    Binary records can start with the same zero bytes, so nearly all characters must be Latin, none may be a control
+    character, and there must be a line ending.
     """
+    text = data.decode(encoding, "replace").encode()
     is_latin = data.count(0) > 3 / 4 * len(data) / 2
-    return len(data) >= MIN_UTF16_BYTES and is_latin and any(end.encode(encoding) in data for end in "\n\r")
+    has_line_end = b"\n" in text or b"\r" in text
+    return len(data) >= MIN_UTF16_BYTES and is_latin and has_line_end and not has_controls(text)
+
+
+def has_controls(data: bytes) -> bool:
+    return len(data.translate(None, CONTROLS)) < len(data)
 
 
 class InputLines:
@@ -91,19 +100,21 @@ class InputLines:
         return [line.removeprefix(codecs.BOM_UTF8) for line in lines] if self._has_bom else lines
 
     def _read_start(self) -> bytes:
-        """Read enough to detect the encoding, and return those bytes without the byte order mark."""
+        """Read enough to detect the encoding, without waiting for more than a line, and return those bytes."""
         self._has_started = True
         data = piece = self._read(READ_BYTES)
-        while piece and any(mark != data and mark.startswith(data) for mark, _ in BOMS):
+        while piece and len(data) < ENCODING_BYTES and b"\n" not in data:
             piece = self._read(READ_BYTES)
             data += piece
         self.is_at_end = not piece
-        mark, encoding = detect_encoding(data)
-        self._has_bom = bool(mark)
-        if encoding in (None, "utf-8") or not (mark or is_certainly_utf16(encoding, data)):
-            return data[len(mark) :]
-        self._decoder = codecs.getincrementaldecoder(encoding)()
-        return data[len(mark) :]
+
+        encoding = json.detect_encoding(data)
+        self._has_bom = has_bom(data)
+        if encoding == "utf-8-sig":
+            return data.removeprefix(codecs.BOM_UTF8)
+        if self._has_bom or (encoding.startswith("utf-16") and is_certainly_utf16(data, encoding)):
+            self._decoder = codecs.getincrementaldecoder(encoding)()
+        return data
 
     def _to_utf8(self, data: bytes) -> bytes:
         if self._decoder is None:
@@ -125,6 +136,5 @@ class InputLines:
         elif self.is_at_end or self._rest_bytes + len(data) >= LINE_END_DETECTION_BYTES:
             data = b"".join([*self._rest, data])
             self._rest, self._rest_bytes = [], 0
-            is_text = len(data.translate(None, CONTROLS)) == len(data)
-            self._line_end = b"\r" if b"\r" in data and is_text else b"\n"
+            self._line_end = b"\r" if b"\r" in data and not has_controls(data) else b"\n"
         return data

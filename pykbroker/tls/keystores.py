@@ -193,7 +193,8 @@ def decode_pem(data: bytes) -> str:
         convert = "keytool -importkeystore -srckeystore FILE -destkeystore NEW -deststoretype PKCS12"
         raise KeystoreError(f"it is JCEKS, which is not supported; convert it with `{convert}`")
     try:
-        return text_encoding.decode_text(data, "latin-1")
+        # The blocks are ASCII, and the text around them can be in any code page.
+        return text_encoding.decode_text(data, errors="replace")
     except ValueError:
         raise KeystoreError("it is not PEM, PKCS12 or JKS; if it is text, save it as UTF-8") from None
 

@@ -15,7 +15,7 @@ import re
 from itertools import pairwise
 
 from wire.errors import WireError
-from wire.text_encoding import decode_if_bom
+from wire.text_encoding import decode_text, has_bom
 
 TEXT_BYTES = frozenset(range(32, 127)) | {9, 10, 13}
 
@@ -33,10 +33,11 @@ def read_input(data: bytes) -> bytes:
     """Decode `data` if it is hex text, and return it unchanged if it is binary."""
     if is_text(data):
         return read_hex(data.decode())
-    with contextlib.suppress(ValueError):
-        text = decode_if_bom(data)
-        if text is not None and is_text(text.encode()):
-            return read_hex(text)
+    if has_bom(data):
+        with contextlib.suppress(ValueError):
+            text = decode_text(data)
+            if is_text(text.encode()):
+                return read_hex(text)
     return data
 
 

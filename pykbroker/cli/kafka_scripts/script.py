@@ -22,7 +22,7 @@ from pykbroker.cli.command_tree import Command
 from pykbroker.cli.script_option import ScriptOption
 from pykbroker.cli.tables import print_lines
 from pykbroker.client.errors import CommandError, print_notice
-from pykbroker.config.properties import parse_properties
+from pykbroker.config.properties import parse_properties_file
 from pykbroker.errors import StartError
 from pykbroker.text.files import read_text
 from pykbroker.text.words import parse_bool
@@ -204,7 +204,7 @@ def read_properties(option: str, path: str | None) -> Mapping[str, str]:
     if path is None:
         return {}
     try:
-        return parse_properties(read_text(path, option, code_page="latin-1"))
+        return parse_properties_file(read_text(path, option, errors="surrogateescape"))
     except ValueError as error:
         raise CommandError(f"{option} {path}: {error}") from None
 

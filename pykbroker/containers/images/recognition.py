@@ -59,7 +59,7 @@ def broker_properties(service: Service) -> str | None:
     for path, source in service.files.mounts.items():
         if path.endswith("/server.properties") and source and os.path.isfile(source):
             with suppress(StartError):  # Reading through `service.files` would mark the file as applied.
-                if BROKER_SETTING.search(read_text(source, "volumes", "latin-1")):
+                if BROKER_SETTING.search(read_text(source, "volumes", errors="replace")):
                     return path
     return None
 

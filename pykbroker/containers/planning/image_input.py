@@ -200,7 +200,7 @@ def _without_foreign(
     evidently wants a closed broker. Those for listeners and cluster membership stay if nothing else defines a listener.
     """
     is_mounted = file is not None and not service.files.is_from_image(file)
-    text = service.files.read_text(file, "volumes", "latin-1") if file and is_mounted else ""
+    text = service.files.read_text(file, "volumes", errors="replace") if file and is_mounted else ""
     foreign = [name for name in variables if _is_foreign(name, family) and f":{name}}}" not in text]
     kept = {name: value for name, value in variables.items() if name not in foreign}
     own_values = {_setting_of(name): value for name, value in kept.items()}

@@ -59,7 +59,7 @@ def _report_file(service: Service, path: str, is_named: bool) -> None:
         if service.family is not None:
             if is_named:
                 report.warn("volumes", f"{path} is ignored, because {service.image} does not read it")
-        elif SECURITY_SETTING.search(files.read_text(path, "volumes", "latin-1")) or "jaas" in path:
+        elif SECURITY_SETTING.search(files.read_text(path, "volumes", errors="replace")) or "jaas" in path:
             fix = (
                 "name the image's family with --image-family, or start the server with this file in `command`"
             )

@@ -36,6 +36,6 @@ class JaasFile:
             return None
         self._properties.text("opts")  # SCHEMA_REGISTRY_OPTS has an effect, so it gets no notice
         try:
-            return parse_sections(read_text(self.path, OPTION)).get(name)
+            return parse_sections(read_text(self.path, OPTION, errors="replace")).get(name)
         except ValueError as error:
             raise ConfigError(OPTION, self.path, str(error)) from None

@@ -8,7 +8,7 @@ from contextlib import contextmanager
 
 from pykbroker.config import property_lines
 from pykbroker.config.config_providers import PROVIDERS, resolve_placeholders
-from pykbroker.config.properties import parse_properties
+from pykbroker.config.properties import parse_properties_file
 from pykbroker.errors import ConfigError, ExitCode, StartError
 from pykbroker.text.files import read_text
 from pykbroker.text.words import parse_bool, parse_list, strip_quotes
@@ -57,7 +57,7 @@ class Properties:
         self._used: set[str] = set()
         if file is not None:
             try:
-                self._add(parse_properties(read_text(file, "--config", code_page="latin-1")), {})
+                self._add(parse_properties_file(read_text(file, "--config", errors="surrogateescape")), {})
             except ValueError as error:
                 raise StartError(f"--config {file}: {error}", ExitCode.CONFIG) from None
         self._add(*property_lines.parse_lines(variable_lines(variables)))

@@ -374,6 +374,21 @@ def test_file_may_have_any_common_encoding_and_line_ending(tmp_path: Path, encod
     assert config.listing("log.dirs") == ["/srv/größe"]
 
 
+@pytest.mark.parametrize("value", ["5€", "a\N{EN DASH}b", "Grüß€", "a\\\n# €"])
+def test_windows_1252_is_rejected_where_latin_1_differs(tmp_path: Path, value: str) -> None:
+    file = tmp_path / "server.properties"
+    file.write_bytes(f"# 5 €\nnode.id=7\nssl.key.password={value}\n".encode("cp1252"))
+    with pytest.raises(StartError, match="the property in line 3 is neither UTF-8 nor Latin-1"):
+        load(str(file))
+
+
+def test_line_in_a_code_page_does_not_change_the_other_lines(tmp_path: Path) -> None:
+    file = tmp_path / "server.properties"
+    file.write_bytes("# 5 €\nbroker.rack=Köln\n".encode("cp1252") + "log.dirs=/srv/5€\n".encode())
+    config = load(str(file)).config
+    assert (config.text("broker.rack"), config.listing("log.dirs")) == ("Köln", ["/srv/5€"])
+
+
 @pytest.mark.parametrize(
     "line",
     [

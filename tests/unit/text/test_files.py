@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from pykbroker.errors import StartError
-from pykbroker.text.files import read_first_line, read_json, read_text
+from pykbroker.text.files import read_first_line, read_text
 
 ENCODINGS = ["utf-8", "utf-8-sig", "utf-16", "utf-16-le", "utf-16-be", "utf-32"]
 
@@ -32,9 +32,12 @@ def test_dos_eof_marker_is_removed(tmp_path: Path) -> None:
     ("data", "message"),
     [
         ("a\nGröße".encode("latin-1"), "line 2 is not valid UTF-8; save the file as UTF-8"),
-        (bytes(range(256)), "it is not a text file"),
-        ("one line\n".encode("utf-16") + b"another\r\n", "it is only partly UTF-16"),
-        (b"one line\r\n" + "another one\r\n".encode("utf-16-le"), "it is only partly UTF-16"),
+        (bytes(range(256)), "line 1 is not valid UTF-16"),
+        ("one line\n".encode("utf-16") + b"another\r\n", "line 2 is not valid UTF-16"),
+        (
+            b"one line\r\n" + "another one\r\n".encode("utf-16-le"),
+            "line 2 is binary, or only a part of the file is UTF-16",
+        ),
     ],
 )
 def test_unreadable_text_is_rejected(tmp_path: Path, data: bytes, message: str) -> None:
@@ -76,10 +79,3 @@ def test_password_is_read_from_a_pipe_that_stays_open() -> None:
     assert read_first_line(f"/dev/fd/{reading}", "--password-file") == "secret"
     os.close(writing)
     os.close(reading)
-
-
-def test_json_error_names_the_file_line_and_cause(tmp_path: Path) -> None:
-    file = tmp_path / "a.json"
-    file.write_text('{"a": [\n1,\n]}')
-    with pytest.raises(StartError, match=r"--plan .*a.json, line 2: trailing comma before \]; remove it"):
-        read_json(str(file), "--plan")

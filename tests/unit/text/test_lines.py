@@ -46,6 +46,8 @@ def test_utf16_is_detected_without_a_bom(encoding: str) -> None:
         b"\0\1\2\3",
         b"a\0b\0c",
         b"key\0value",
+        b"\0\1\0\0\0\0\0\r\0\2",
+        b"\0\0\0\0\7avro",
         b"ab\0",
         bytes(range(11, 256)),
         "Größe".encode("latin-1"),

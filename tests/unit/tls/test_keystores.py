@@ -36,6 +36,8 @@ def test_pem_is_read_in_any_encoding(certificates: DevCertificates) -> None:
     pem = Path(certificates.broker).read_text()
     for encoding in ("utf-8-sig", "utf-16"):
         assert read_identity(pem.encode(encoding), None, None) == read_identity(pem.encode(), None, None)
+    commented = f"friendlyName: Köln\n{pem}".encode("cp1252")
+    assert read_identity(commented, None, None) == read_identity(pem.encode(), None, None)
 
 
 def as_one_line(path: str) -> str:

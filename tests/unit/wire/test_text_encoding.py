@@ -12,14 +12,20 @@ def test_unicode_encodings_are_detected(encoding: str) -> None:
     assert decode_text("Größe = 7\n".encode(encoding)) == "Größe = 7\n"
 
 
-def test_code_page_is_used_only_if_given() -> None:
-    data = "Größe".encode("latin-1")
-    assert decode_text(data, "latin-1") == "Größe"
-    assert decode_text("für 5 €\n".encode() + data, "latin-1") == "für 5 €\nGröße"
-    with pytest.raises(ValueError, match="line 1 is not valid UTF-8; save the file as UTF-8"):
+@pytest.mark.parametrize(
+    ("data", "message"),
+    [
+        ("a\nGröße".encode("latin-1"), "line 2 is not valid UTF-8; save the file as UTF-8"),
+        ("\n\n\n".encode("utf-8-sig") + "ö".encode("latin-1"), "line 4 is not valid UTF-8"),
+        ("a\nb\n".encode("utf-16") + b"c", "line 3 is not valid UTF-16"),
+        (
+            b"a=1\r\n" + "b=2\r\n".encode("utf-16-le"),
+            "line 2 is binary, or only a part of the file is UTF-16",
+        ),
+        ("a=1\r\n".encode("utf-16") + b"b=22\r\n", "line 2 is binary, or only a part of the file is UTF-16"),
+        (b"ab\1\0", "line 1 is binary"),
+    ],
+)
+def test_error_names_the_line_and_the_cause(data: bytes, message: str) -> None:
+    with pytest.raises(ValueError, match=message):
         decode_text(data)
-
-
-def test_binary_data_is_rejected() -> None:
-    with pytest.raises(ValueError, match="not a text file"):
-        decode_text(bytes(range(1, 200)) + b"\0")
