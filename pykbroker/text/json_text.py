@@ -1,4 +1,4 @@
-"""Parsing of hand-written or pasted JSON, with errors that explain common mistakes."""
+"""Parsing of hand-written or pasted JSON, with errors that name the line."""
 
 from __future__ import annotations
 
@@ -15,10 +15,6 @@ INCOMPLETE_TOKEN_CHARS = (
     16  # An error this close to the end of the buffer may come from an incomplete escape or word.
 )
 WHITESPACE, ARRAY_SEPARATOR = re.compile(r"\s*"), re.compile(r"[\s,]*")
-FOREIGN_LITERALS = {"True": "true", "False": "false", "None": "null", "undefined": "null"}
-"""Literals of Python and JavaScript, with their JSON equivalents."""
-
-QUOTES = "'\N{LEFT SINGLE QUOTATION MARK}\N{RIGHT SINGLE QUOTATION MARK}“”„«"
 
 
 def parse_json(text: str, line: int = 1, parse_float: Callable[[str], Any] | None = None) -> Any:
@@ -26,7 +22,10 @@ def parse_json(text: str, line: int = 1, parse_float: Callable[[str], Any] | Non
     try:
         return json.loads(text, parse_constant=reject_constant, parse_float=parse_float)
     except json.JSONDecodeError as error:
-        raise explain_error(text, error, line) from None
+        raise explain_error(error, line) from None
+    except ValueError as error:
+        # The library gives no position for a number that it rejects.
+        raise ValueError(f"line {line}: {error}") from None
     except RecursionError:
         raise ValueError(f"line {line}: it is nested too deeply") from None
 
@@ -72,15 +71,16 @@ def parse_json_stream(
             if is_at_end or (
                 error.pos < len(text) - INCOMPLETE_TOKEN_CHARS and "Unterminated" not in error.msg
             ):
-                raise explain_error(
-                    text[at:], json.JSONDecodeError(error.msg, text[at:], error.pos - at), line
-                ) from None
+                first_line = line - text.count("\n", 0, at)
+                raise explain_error(error, first_line) from None
             text, at = text[at:], 0
             if len(text) > max_chars:
                 raise ValueError(f"line {line}: it is too long for one record") from None
             more = read_chars(source, max(len(text), MIN_READ_CHARS))
             is_at_end = not more
             text += more
+        except ValueError as error:
+            raise ValueError(f"line {line}: {error}") from None
         except RecursionError:
             raise ValueError(f"line {line}: it is nested too deeply") from None
         else:
@@ -103,46 +103,17 @@ def read_chars(lines: Iterator[str], min_chars: int) -> str:
     return "".join(chunks)
 
 
-def explain_error(text: str, error: json.JSONDecodeError, line: int) -> ValueError:
-    """Return a readable version of `error`. `line` is the number of the text's first line."""
-    position, cause = diagnose(text, error)
-    return ValueError(f"line {line + text.count(chr(10), 0, position)}: {cause}")
+def explain_error(error: json.JSONDecodeError, first_line: int) -> ValueError:
+    """Return an error that begins with the faulty line. `first_line` is the number of the parsed text's first line."""
+    return ValueError(f"line {first_line + error.lineno - 1}: invalid JSON: {describe_error(error)}")
+
+
+def describe_error(error: json.JSONDecodeError) -> str:
+    """Return the library's message with the text at its position, because one line can hold a whole document."""
+    rest = error.doc[error.pos :].partition("\n")[0]
+    position = repr(shorten(rest, MAX_EXCERPT_CHARS)) if rest else "the end of the line"
+    return f"{error.msg.removesuffix(' at')} at {position}"
 
 
 def reject_constant(name: str) -> NoReturn:
-    raise ValueError(f"line 1: {name} is not a JSON number; write null")
-
-
-def diagnose(text: str, error: json.JSONDecodeError) -> tuple[int, str]:
-    """Return the position of the mistake, and a message that says how to fix it."""
-    before = text[: error.pos].rstrip()
-    after = text[error.pos :]
-    rest = after.lstrip(", \t\r\n")
-    word = re.match(r"\w*", after)
-    excerpt = repr(shorten(after.partition("\n")[0], MAX_EXCERPT_CHARS))
-    if not text.strip():
-        return 0, "it is empty"
-    if rest[:1] and rest[0] in "]}" and (before.endswith(",") or after.startswith(",")):
-        # From Python 3.13 on, the error's position is that of the comma. Before, it is that of the bracket.
-        return len(before) - 1 if before.endswith(
-            ","
-        ) else error.pos, f"trailing comma before {rest[0]}; remove it"
-    if error.msg == "Extra data":
-        return error.pos, f"{excerpt} follows the end of the JSON; give only one document"
-    if not after.strip():
-        return len(before), "the JSON is incomplete: a } or ] is missing"
-    if after[0] in QUOTES:
-        return error.pos, f'JSON strings need double quotes, as in "a book", but found {excerpt}'
-    if word and word[0] in FOREIGN_LITERALS:
-        return error.pos, f"{word[0]} is not JSON; write {FOREIGN_LITERALS[word[0]]}"
-    if after.startswith(("#", "//", "/*", "```")):
-        return error.pos, f"JSON has no comments; remove {excerpt}"
-    if "delimiter" in error.msg:
-        return error.pos, f"{error.msg[10:13]} is missing before {excerpt}"
-    if "control character" in error.msg:
-        return error.pos, "a string contains a line break or tab; write it as \\n or \\t"
-    if "Unterminated" in error.msg:
-        return error.pos, f"unterminated string: a double quote is missing after {excerpt}"
-    if "escape" in error.msg:
-        return error.pos, "invalid escape; write a backslash in a string twice"
-    return error.pos, f"{excerpt} is not JSON"
+    raise ValueError(f"{name} is not a JSON number; write null")

@@ -14,7 +14,7 @@ from typing import Any
 
 from pykbroker.registry.fields import parse_json
 from pykbroker.registry.schemas.schema import InvalidSchema
-from pykbroker.text.json_text import explain_error
+from pykbroker.text.json_text import describe_error
 
 Json = Any
 MAX_DEPTH = 200
@@ -43,7 +43,9 @@ def loads(text: str, *, allow_comments: bool = False, is_json_schema: bool = Fal
         # Jackson ignores everything after the first value. Only punctuation is ignored here, so that no keyword is lost.
         if is_json_schema and error.msg == "Extra data" and not text[error.pos :].strip("}],; \t\r\n"):
             return loads(text[: error.pos], is_json_schema=True)
-        raise InvalidSchema(f"the schema is not valid JSON: {explain_error(text, error, 1)}") from None
+        raise InvalidSchema(
+            f"the schema is not valid JSON: line {error.lineno}: {describe_error(error)}"
+        ) from None
     except ValueError as error:
         raise InvalidSchema(f"the schema is not valid JSON: {error}") from None
 

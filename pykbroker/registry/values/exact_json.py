@@ -12,7 +12,7 @@ from secrets import token_hex
 from typing import Any, NoReturn
 
 from pykbroker.errors import shorten
-from pykbroker.text.json_text import diagnose
+from pykbroker.text.json_text import describe_error
 
 Json = Any
 MAX_DEPTH = 400
@@ -122,7 +122,7 @@ def parse_typed(text: str) -> Json:
             object_pairs_hook=unique_keys,
         )
     except json.JSONDecodeError as error:
-        raise ValueError(diagnose(text, error)[1]) from None
+        raise ValueError(describe_error(error)) from None
     except RecursionError:
         raise ValueError(TOO_DEEP) from None
     return within_depth(value)

@@ -42,7 +42,7 @@ def test_bad_file_stops_the_startup_with_its_line(orders, command):
     words = [*PYKBROKER, command, "--port=0", f"--records=orders={orders}"]
     done = subprocess.run(words, capture_output=True, text=True, timeout=DEADLINE_S)
     assert (done.returncode, done.stdout) == (65, "")
-    assert "orders.jsonl, line 2: trailing comma" in done.stderr
+    assert "orders.jsonl, line 2: invalid JSON" in done.stderr
 
 
 def test_metrics_port_is_not_ready_before_the_load():

@@ -316,7 +316,7 @@ def test_bad_files_and_options_are_reported(
     Path("empty").mkdir()
     bad_commands = {
         "import typo.jsonl --dry-run": "typo.jsonl, line 3: this is not a record; expected an object such as",
-        "import half.jsonl --dry-run": "half.jsonl, line 2: unterminated string",
+        "import half.jsonl --dry-run": "half.jsonl, line 2: invalid JSON: Unterminated string",
         "import unknown.jsonl": "unknown field 'kye'; the fields of a record are headers, key,",
         "import boolean.jsonl": "write nested JSON as a string",
         "import array.jsonl": "array.jsonl, line 1 is longer than 200 bytes",

@@ -1,37 +1,36 @@
-"""Tests that JSON syntax errors are explained with their line number."""
+"""Tests that JSON syntax errors have the line number and the library's message."""
 
 from __future__ import annotations
 
 import pytest
 
-from pykbroker.text.json_text import parse_json
+from pykbroker.text.json_text import parse_json, parse_json_stream
 
 
 @pytest.mark.parametrize(
     ("text", "message"),
     [
-        ("", "line 1: it is empty"),
-        ('{"a": 1,\n}', "line 1: trailing comma before }; remove it"),
-        ("[1,\n2\n,\n]", r"line 3: trailing comma before \]; remove it"),
-        ('{"a": 1\n"b": 2}', "line 2: ',' is missing before"),
-        ("{'a': 1}", "line 1: JSON strings need double quotes"),
-        ("{“a”: 1}", "line 1: JSON strings need double quotes"),
-        ('{"a":\nTrue}', "line 2: True is not JSON; write true"),
-        ('{"a": None}', "line 1: None is not JSON; write null"),
-        ('{"a": NaN}', "NaN is not a JSON number; write null"),
-        ('{"a": 1, // the first\n"b": 2}', "line 1: JSON has no comments"),
-        ('{"a": [1,\n2', r"line 2: the JSON is incomplete"),
-        ('{"a": 1}\n{"a": 2}', "line 2: .* follows the end of the JSON"),
-        ('{"a": "C:\\data"}', "line 1: invalid escape; write a backslash in a string twice"),
-        ('{"a": "one\ntwo"}', "line 1: a string contains a line break or tab"),
-        ('{"a": "one', "line 1: unterminated string"),
-        ("Current partition\n{}", "line 1: 'Current partition' is not JSON"),
+        ("", "line 1: invalid JSON: Expecting value at the end of the line"),
+        ('{"a": 1\n"b": 2}', "line 2: invalid JSON: Expecting ',' delimiter at '\"b\": 2}'"),
+        ("{'a': 1}", "line 1: invalid JSON: Expecting property name enclosed in double quotes"),
+        ('{"a":\nTrue}', "line 2: invalid JSON: Expecting value at 'True}'"),
+        ('{"a": NaN}', "line 1: NaN is not a JSON number; write null"),
+        ('{"a": 1}\n{"a": 2}', "line 2: invalid JSON: Extra data"),
+        ('{"a": "one', "line 1: invalid JSON: Unterminated string starting at '\"one'"),
         ("[" * 100_000, "nested too deeply"),
     ],
 )
-def test_common_mistakes_are_explained(text: str, message: str) -> None:
+def test_error_names_the_line_and_the_cause(text: str, message: str) -> None:
     with pytest.raises(ValueError, match=message):
         parse_json(text)
+
+
+@pytest.mark.parametrize("value", ["True", "NaN"])
+def test_line_is_counted_from_the_start_of_the_file(value: str) -> None:
+    with pytest.raises(ValueError, match=r"^line 7: "):
+        parse_json(f'{{"a": {value}}}', line=7)
+    with pytest.raises(ValueError, match=r"^line 9: "):
+        [*parse_json_stream(["[\n", '{"a": 1},\n', f'{{"a": {value}}}]\n'], 100, line=7)]
 
 
 def test_valid_json_is_parsed() -> None:
