@@ -8,7 +8,7 @@ from __future__ import annotations
 import csv
 import re
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from itertools import chain, islice
+from itertools import chain, islice, pairwise
 from typing import NamedTuple
 
 from pykbroker.client.record_files.csv_escapes import BACKSLASH, detect_escape, to_standard_csv
@@ -17,8 +17,11 @@ from pykbroker.text.words import strip_quotes
 SEPARATORS = ",;\t|"
 SEPARATOR_LINE = re.compile(r'"?sep=(.)"?[,;\t]*\s*', re.IGNORECASE)
 QUOTED_TEXT = re.compile(r'"[^"]*"')
+OPENING_QUOTE = re.compile(r'(?:^|[,;\t|]) ?"')
 SAMPLE_LINES = 30
 MAX_TITLES = 5
+MAX_SNIFFED_CHARS = 500
+"""The time of `csv.Sniffer` grows faster than the length of its text."""
 
 
 class Header(NamedTuple):
@@ -119,34 +122,59 @@ def cells_of(line: str, separator: str) -> list[str]:
 
 
 def find_table_header(lines: Sequence[str], separators: str) -> Header | None:
-    """Find a header with any names. Raise ValueError if two separators fit, or if the first line may be a title."""
+    """Find a header with any names. Raise ValueError if two separators fit, or if the first line may be a title.
+
+    The rows decide where they can. From the header alone, `csv.Sniffer` would split `date;weight, kg` at its comma.
+    """
     headers = [Header(each, count_title_lines(lines, each)) for each in separators]
     headers = [each for each in headers if each.title_lines < len(lines)]
-    untitled = [Header(each, 0) for each in separators]
-    if headers and all(regular_width(lines, each) == 1 for each in untitled):
-        return untitled[0]
-    # Scoring splits single lines, also those within a quoted cell. So it decides only what parsing leaves open.
-    if regular := [each for each in dict.fromkeys(untitled + headers) if regular_width(lines, each) > 1]:
-        first_line = min(each.title_lines for each in regular)
-        headers = [each for each in regular if each.title_lines == first_line]
-        if len(headers) == 1:
-            return headers[0]
-    scores = {each: score(lines, each) for each in headers}
-    best = [each for each in headers if scores[each] == max(scores.values())]
-    if not best:
+    if not headers:
         return None
-    if scores[best[0]] > (0, 0) and len(best) > 1:
-        first, second = (each.separator for each in best[:2])
-        raise ValueError(
-            f"the separator could be {first!r} or {second!r}; add a first line such as sep={second}"
-        )
-    below_titles = (Header(each, count) for each in separators for count in range(1, MAX_TITLES + 1))
-    if scores[best[0]] == (0, 0) and any(score(lines, each)[0] > 1 for each in below_titles):
+    untitled = [Header(each, 0) for each in separators]
+    if all(regular_width(lines, each) == 1 for each in untitled):
+        return untitled[0]
+
+    if regular := [each for each in dict.fromkeys(untitled + headers) if regular_width(lines, each) > 1]:
+        return topmost_header(regular)
+
+    # No separator gives a regular table: a row has a mistake, or the quotes are escaped as in Spark's files.
+    if sniffed := [each for each in headers if sniff(lines[each.title_lines], separators) == each.separator]:
+        return max(sniffed, key=lambda header: header.title_lines)
+
+    if has_table_below(lines, separators):
         raise ValueError(
             "this line has one field, and later ones have several; if it is a title, add an empty line before the header,"
             " and otherwise put text that contains the separator in double quotes"
         )
-    return best[0]
+    return headers[0]
+
+
+def topmost_header(headers: Sequence[Header]) -> Header:
+    """Return the header with the fewest lines above it, or raise ValueError if there are two."""
+    title_lines = min(each.title_lines for each in headers)
+    first, *others = (each for each in headers if each.title_lines == title_lines)
+    if others:
+        second = others[0].separator
+        raise ValueError(
+            f"the separator could be {first.separator!r} or {second!r}; add a first line such as sep={second}"
+        )
+    return first
+
+
+def sniff(header: str, separators: str) -> str | None:
+    """Return the separator of a header, or None if the header has one column."""
+    unquoted = QUOTED_TEXT.sub("", header)
+    try:
+        return csv.Sniffer().sniff(unquoted[:MAX_SNIFFED_CHARS], separators).delimiter
+    except csv.Error:
+        return None
+
+
+def has_table_below(lines: Sequence[str], separators: str) -> bool:
+    """Return whether two consecutive lines near the top look like a header and a row with several columns."""
+    filled = [line for line in lines if line.strip()]
+    pairs = pairwise(filled[1 : MAX_TITLES + 2])
+    return any(regular_width(pair, Header(each, 0)) > 1 for pair in pairs for each in separators)
 
 
 def regular_width(lines: Sequence[str], header: Header) -> int:
@@ -159,9 +187,9 @@ def regular_width(lines: Sequence[str], header: Header) -> int:
     rows: list[list[str]] = []
     try:
         rows.extend(reader)
-    except csv.Error:
+    except csv.Error as error:
         # The last line may be within a quoted cell, because the file continues.
-        if reader.line_num < len(lines):
+        if "end of data" not in str(error):
             return 0
     if not rows:
         return 0
@@ -174,15 +202,12 @@ def regular_width(lines: Sequence[str], header: Header) -> int:
     first_name = unquoted_header.partition(header.separator)[0]
     if only_ends_lines and any(separator in first_name for separator in SEPARATORS):
         return 0
+    # With commas, `id;"weight, kg"` would be split within its quotes.
+    if len(names) > 1 and header.separator not in unquoted_header:
+        return 0
     is_complete = any(names) and all(names[1:used_width])
     is_regular = all(len(row) == len(names) for row in rows if any(row))
     return len(names) if is_complete and is_regular else 0
-
-
-def score(lines: Sequence[str], header: Header) -> tuple[int, int]:
-    """Return how many lines are as wide as the header, and whether it is below a title. One column gives zeros."""
-    widths = [len(cells_of(each, header.separator)) for each in lines[header.title_lines :]]
-    return (widths.count(widths[0]), header.title_lines > 0) if widths and widths[0] > 1 else (0, 0)
 
 
 def count_title_lines(lines: Sequence[str], separator: str) -> int:
@@ -195,6 +220,8 @@ def count_title_lines(lines: Sequence[str], separator: str) -> int:
     filled = [sum(map(bool, each)) for each in rows]
     first = next((at for at, count in enumerate(filled) if count), len(rows))
     for at in range(first + 1, len(rows)):
+        if ends_in_quoted_cell(lines[at - 1]):
+            break
         above = [row for row in rows[:at] if any(row)]
         if filled[at] > max(filled[:at]):
             is_padded = all(len(row) > 1 and not any(row[1:]) for row in above)
@@ -206,3 +233,8 @@ def count_title_lines(lines: Sequence[str], separator: str) -> int:
             if len(above) > MAX_TITLES or len(rows[at]) == len(rows[first]):
                 break
     return first
+
+
+def ends_in_quoted_cell(line: str) -> bool:
+    """Return whether a cell continues on the next line. The quote in `12" pizzas` opens no cell."""
+    return line.count('"') % 2 == 1 and OPENING_QUOTE.search(line) is not None

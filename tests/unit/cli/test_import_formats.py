@@ -135,6 +135,12 @@ def test_lines_above_a_csv_header_are_skipped(import_file, text, header_line, op
         ("Title,\t\nid,note\t\n1,a\t\n", [{"id": "1", "note": "a\t"}]),
         ('note;\n"a\n\nb, c, d";\n', [{"note": "a\n\nb, c, d"}]),
         ("id,note\n\n1,a\n", [{"id": "1", "note": "a"}]),
+        ("date;weight, kg\n1;51\n", [{"date": "1", "weight, kg": "51"}]),
+        ('id;"weight, kg"\n1;"51,5"\n', [{"id": "1", "weight, kg": "51,5"}]),
+        ("unit price\nNew York\n", [{"unit price": "New York"}]),
+        ('note\n"a\n\nb, c"\n1;5\n', [{"note": "a\n\nb, c"}, {"note": "1;5"}]),
+        ('"a, b";it\'s\n"\\"c\\"";2\n', [{"a, b": '"c"', "it's": "2"}]),
+        ('Orders, March\n\nid;note\n1;"a \\"b\\""\n', [{"id": "1", "note": 'a "b"'}]),
         ("[id]\tname, first\n1\ta\n", [{"[id]": "1", "name, first": "a"}]),
     ],
 )
@@ -154,6 +160,8 @@ def test_plain_table_becomes_json_objects(import_file, text, rows):
         ("id\nSmith, J\nDoe, A\n", "if it is a title, add an empty line"),
         ("Exported\nMarch\nid;a\n1;2\n", "if it is a title, add an empty line"),
         ("id,a\n1,2\n3,4,5\n", "line 3: it has 3 fields, but the header has 2"),
+        ("id;a b\n1;2\n3;4;5\n", "line 3: it has 3 fields, but the header has 2"),
+        ('note\n"a\n\nb, c"\n1,5\n', "put text that contains the separator in double quotes"),
         ("sep=;\n", "no header"),
         ('{"id": 1}\n', "it is JSON, but only CSV can be read as a table"),
     ],
@@ -161,6 +169,20 @@ def test_plain_table_becomes_json_objects(import_file, text, rows):
 def test_unclear_table_is_rejected_with_the_reason(import_file, text, expected):
     stderr, records = import_file(text.encode(), "r.csv", "--key-column", "id")
     assert (expected in stderr, records) == (True, []), stderr
+
+
+def test_only_the_start_of_a_huge_header_is_sniffed(import_file, monkeypatch):
+    lengths = []
+    sniff = csv.Sniffer.sniff
+
+    def measured(self, sample, delimiters):
+        lengths.append(len(sample))
+        return sniff(self, sample, delimiters)
+
+    monkeypatch.setattr(csv.Sniffer, "sniff", measured)
+    stderr, _ = import_file(b"id;" + b"a" * 100_000 + b"\n1;2;3\n", "r.csv", "--table")
+    assert "line 2: it has 3 fields, but the header has 2" in stderr
+    assert max(lengths) < 1000
 
 
 @pytest.mark.slower
