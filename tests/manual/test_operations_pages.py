@@ -16,7 +16,6 @@ PAGES = [
     "failures",
     "damaged-replicas",
     "migration",
-    "older-versions",
     "durability",
     "troubleshooting",
     "zookeeper",

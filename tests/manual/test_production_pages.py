@@ -24,18 +24,16 @@ import yaml
 from confluent_kafka import Consumer, KafkaError, Message, Producer, TopicPartition
 
 from pykbroker.tls.dev_certificates import create_certificates
-from tests.support.processes.doc_examples import DOCS, blocks, check_output
+from tests.support.processes.doc_examples import DOCS, blocks
 from tests.support.processes.procedures import numbered_steps
 from tests.support.processes.process import ENVIRON
+from tests.support.processes.releases import EARLIER_RELEASES, LAST_RELEASE, RELEASES, check_out
 from tests.support.waiting import DEADLINE_S, eventually
 
 DEPLOY = DOCS / "deploy"
 NODES = (1, 2, 3)
 SPARE_NODE = 4
 MACHINES = (*NODES, SPARE_NODE)
-RELEASES = dict(
-    re.findall(r"^\| (\d+\.\d+\.\d+) \| ([0-9a-f]{8}) \|$", (DOCS / "compatibility.md").read_text(), re.M)
-)
 # The only change to the product: it looks for new certificates more often than every ten seconds.
 SERVE = (
     "from pykbroker.server.net import certificate_reloader as r; r.CHECK_INTERVAL_S = 1;"
@@ -44,12 +42,16 @@ SERVE = (
 STAND_INS = """
 pykbroker() { "$PYTHON" -m pykbroker "$@"; }
 systemctl() {
-    if [ "$1" = restart ]; then kill "$(cat pid)"; while [ ! -e exited ]; do sleep 0.1; done; rm exited; fi
+    if [ "$1" = restart ] || [ "$1" = stop ]; then
+        kill "$(cat pid)"; until [ -e exited ]; do sleep 0.1; done; rm exited pid
+    fi
+    if [ "$1" = stop ]; then return; fi
     ( "$PYTHON" -c "$SERVE" serve --config etc/server.properties & echo $! > pid; wait $!; touch exited ) >> journal 2>&1 &
 }
 touch journal; logged=$(wc -l < journal)
 journalctl() { tail -s 0.1 -n "+$((logged + 1))" -f journal; }
 """
+WAIT_UNTIL_HEALTHY = "until curl -sf localhost:9308/health; do sleep 0.5; done"
 
 
 class SystemdNodes:
@@ -97,6 +99,10 @@ class SystemdNodes:
         )
         assert done.returncode == 0, f"{commands}\n{done.stdout}{done.stderr}\n{self.journal(node)[-3000:]}"
         return done.stdout
+
+    def shell_on_all(self, commands: str) -> None:
+        with ThreadPoolExecutor(len(NODES)) as pool:
+            list(pool.map(lambda node: self.shell(commands, node), NODES))
 
     def follow(self, step: str) -> None:
         """Run a step's commands where its first words say, and compare their output with the page's."""
@@ -197,26 +203,18 @@ def test_upgrade_is_tested_from_every_earlier_release() -> None:
     assert versions <= RELEASES.keys(), "add the commit of each release to docs/compatibility.md"
 
 
-@pytest.mark.slower(keep=1)
 @pytest.mark.timeout(900)
 @needs_linux_tools
-@pytest.mark.parametrize("version", list(reversed(RELEASES)))
-def test_rolling_upgrade_and_rollback_lose_no_write(tmp_path: Path, version: str) -> None:
-    commit = RELEASES[version]
-    if subprocess.run(
-        ["git", "cat-file", "-e", commit], cwd=DOCS, capture_output=True, check=False
-    ).returncode:
-        pytest.skip(f"needs the Git history with the commit {commit}")
-    check_output(tmp_path, "git", "clone", "--shared", "--no-checkout", str(DOCS.parent), "previous")
-    check_output(tmp_path / "previous", "git", "checkout", "--detach", commit)
+def test_rolling_upgrade_and_rollback_lose_no_write(tmp_path: Path) -> None:
+    previous = check_out(RELEASES[LAST_RELEASE], tmp_path)
     machines, certificates = SystemdNodes(tmp_path), create_certificates(str(tmp_path / "tls"))
-    machines.exports = f"export PYTHONPATH={tmp_path / 'previous'}\n"
-    restart = "systemctl restart pykbroker; until curl -sf localhost:9308/health; do sleep 0.5; done"
+    machines.exports = f"export PYTHONPATH={previous}\n"
+    restart = f"systemctl restart pykbroker; {WAIT_UNTIL_HEALTHY}"
     latencies: list[float] = []
     try:
         install(machines, certificates)
         with producing(machines.client_settings(certificates.ca), latencies):
-            for source in (DOCS.parent, tmp_path / "previous"):
+            for source in (DOCS.parent, previous):
                 for node in NODES:
                     machines.shell(f"export PYTHONPATH={source}; {restart}", node)
         assert stored_numbers(machines.client_settings(certificates.ca)) == list(range(len(latencies)))
@@ -225,6 +223,52 @@ def test_rolling_upgrade_and_rollback_lose_no_write(tmp_path: Path, version: str
             assert not re.findall(r".*(?: ERROR |Traceback|Ignoring).*", machines.journal(node))
     finally:
         machines.kill()
+
+
+@pytest.mark.slower
+@pytest.mark.timeout(900)
+@needs_linux_tools
+@pytest.mark.parametrize("version", EARLIER_RELEASES)
+def test_stopped_cluster_is_upgraded_with_all_its_data(tmp_path: Path, version: str) -> None:
+    previous = check_out(RELEASES[version], tmp_path)
+    machines, certificates = SystemdNodes(tmp_path), create_certificates(str(tmp_path / "tls"))
+    machines.exports = f"export PYTHONPATH={previous}\n"
+    latencies: list[float] = []
+    try:
+        install(machines, certificates)
+        settings = machines.client_settings(certificates.ca)
+        machines.exports += f"export PYTHONPATH={DOCS.parent}\n"
+        machines.shell("pykbroker topic create copies", 1)
+        write_and_copy(machines, settings, latencies)
+
+        machines.shell_on_all("systemctl stop pykbroker; rm journal")
+        machines.shell_on_all(f"systemctl start pykbroker; {WAIT_UNTIL_HEALTHY}")
+
+        write_and_copy(machines, settings, latencies)
+        written = list(range(len(latencies)))
+        assert stored_numbers(settings) == written
+        # Without the group's committed offsets, the first records would have been copied again.
+        copies = machines.shell("pykbroker consume copies --committed --stop-at-end", 1).split()
+        assert sorted(map(int, copies)) == written
+        for node in NODES:
+            assert not re.findall(r".*(?: ERROR |Traceback|Ignoring).*", machines.journal(node))
+    finally:
+        machines.kill()
+
+
+def write_and_copy(machines: SystemdNodes, settings: dict[str, str], latencies: list[float]) -> None:
+    """Write at least 20 more records, and copy them in transactions."""
+    wanted = len(latencies) + 20
+    with producing(settings, latencies):
+        eventually(lambda: len(latencies) >= wanted)
+    stopped = threading.Event()
+    with ThreadPoolExecutor(1) as pool:
+        copier = pool.submit(copy_in_transactions, settings, stopped)
+        try:
+            machines.shell(f"pykbroker consume copies --committed --max-messages {len(latencies)}", 1)
+        finally:
+            stopped.set()
+        copier.result()
 
 
 @needs_linux_tools
@@ -314,7 +358,7 @@ def test_voter_is_replaced_without_an_error_or_a_failed_transaction(tmp_path: Pa
                 )
                 machines.shell('kill "$(cat pid)"; until [ -e exited ]; do sleep 0.1; done', 3)
                 for node in 1, 2, SPARE_NODE:
-                    machines.shell("until curl -sf localhost:9308/health; do sleep 0.5; done", node)
+                    machines.shell(WAIT_UNTIL_HEALTHY, node)
             finally:
                 stopped.set()
         transactions, rebalances = copier.result()

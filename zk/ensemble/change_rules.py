@@ -63,7 +63,7 @@ def required_voters(node_id: int, member_of: NodeIds, recorded: NodeIds, running
     return recorded if node_id in recorded else running
 
 
-def find_unsafe_change(voters: NodeIds, member_of: Mapping[int, NodeIds | None]) -> str | None:
+def find_unsafe_change(voters: NodeIds, member_of: Mapping[int, NodeIds]) -> str | None:
     """Rule 3: return why `voters` could lack a commit of the voters before them, or None.
 
     Args:

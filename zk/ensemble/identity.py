@@ -1,9 +1,8 @@
 """Verification that two servers belong to the same quorum, before they exchange votes or data.
 
 ZooKeeper's protocol identifies a server only by its number. Servers that are KRaft-style voters also exchange a
-`PeerIdentity` on every connection, in places that earlier releases ignore (packets.py). A peer that sends none is such a
-release. It is accepted unverified, which makes a rolling upgrade possible. This check catches mistakes; authentication is
-the transport's job.
+`PeerIdentity` on every connection (packets.py), and reject a peer that sends none or an incomplete one. This check catches
+mistakes; authentication is the transport's job.
 
 A voter is a node ID together with a directory ID, whichever form the settings have. The rules are:
 
@@ -28,9 +27,11 @@ from zk.ensemble.voter_set import VoterKey, VoterSet, optional_text
 
 logger = logging.getLogger(__name__)
 
+UNSUPPORTED_PEER = "so it is not a voter of pykbroker 1.8.0 or later"
+
 
 class PeerIdentity(NamedTuple):
-    """What a voter says about itself. Earlier releases send only the first four fields.
+    """What a voter says about itself.
 
     Attributes:
         server_id: Its position among the voters, counted from 1.
@@ -42,7 +43,7 @@ class PeerIdentity(NamedTuple):
         is_member: It is a full member, and not provisional.
         recorded: The voter set in its metadata. Peers receive it without the addresses.
         addresses: The addresses of all voters in its settings, by position. Peers do not receive them.
-        member_of: The voters among which it was last admitted, or () if it has no data. Releases before 1.8.0 send none.
+        member_of: The voters among which it was last admitted, or () if it has no data.
     """
 
     server_id: int
@@ -50,11 +51,11 @@ class PeerIdentity(NamedTuple):
     voters: NodeIds
     cluster_id: str | None
     directory_id: str | None = None
-    address: str | None = None
+    address: str = ""
     is_member: bool = False
     recorded: VoterSet | None = None
     addresses: tuple[str, ...] = ()
-    member_of: NodeIds | None = None
+    member_of: NodeIds = ()
 
     @property
     def key(self) -> VoterKey:
@@ -64,7 +65,7 @@ class PeerIdentity(NamedTuple):
     def is_between_lists(self) -> bool:
         """Whether it has the record of the voters that it runs, but was last admitted with others."""
         has_record = self.recorded is not None and self.recorded.node_ids == self.voters
-        return has_record and self.member_of not in (None, (), self.voters)
+        return has_record and self.member_of not in ((), self.voters)
 
     def encode(self) -> str:
         fields = self._asdict()
@@ -78,36 +79,34 @@ class PeerIdentity(NamedTuple):
         """Parse the result of `encode`. Unknown fields are ignored, so that later releases can add some.
 
         Raises:
-            ProtocolError: The text is malformed.
+            ProtocolError: The text is malformed, or lacks a field.
         """
         try:
             fields = json.loads(text)
-            voters = parse_ids(fields["voters"])
-            member_of = fields.get("member_of")
             recorded = None
-            if fields.get("recorded") is not None:
+            if fields["recorded"] is not None:
                 keys, zxid = fields["recorded"]
                 recorded = VoterSet(
                     tuple(VoterKey(int(node), optional_text(directory)) for node, directory in keys),
                     int(zxid),
                 )
             return cls(
-                int(fields["server_id"]),
-                int(fields["node_id"]),
-                voters,
-                optional_text(fields["cluster_id"]),
-                optional_text(fields.get("directory_id")),
-                optional_text(fields.get("address")),
-                bool(fields.get("is_member")),
-                recorded,
-                member_of=None if member_of is None else parse_ids(member_of),
+                server_id=int(fields["server_id"]),
+                node_id=int(fields["node_id"]),
+                voters=parse_ids(fields["voters"]),
+                cluster_id=optional_text(fields["cluster_id"]),
+                directory_id=optional_text(fields["directory_id"]),
+                address=str(fields["address"]),
+                is_member=bool(fields["is_member"]),
+                recorded=recorded,
+                member_of=parse_ids(fields["member_of"]),
             )
         except (ValueError, TypeError, KeyError, OverflowError, RecursionError):
             raise ProtocolError("it sent a malformed identity") from None
 
 
 class IdentityMismatch(ProtocolError):
-    """A peer belongs to another cluster, or is configured with other voters."""
+    """A peer belongs to another cluster, is configured with other voters, or has no valid identity."""
 
 
 def find_mismatch(
@@ -172,14 +171,21 @@ def _has_position(own: PeerIdentity, peer: PeerIdentity, server_id: int) -> bool
         return True
     # The record may predate the settings.
     if not own.is_member or len(own.recorded.voters) != len(own.voters):
-        return peer.address is None
+        return False
     # The voter has moved, or the two nodes have different names for it.
     recorded = own.recorded.voters[server_id - 1]
-    return peer.node_id == recorded.node_id or (peer.address is not None and peer.address == recorded.address)
+    return peer.node_id == recorded.node_id or peer.address == recorded.address
 
 
 def _describe(voters: NodeIds) -> str:
     return f"{len(voters)} voters" if None in voters else f"the voters {format_ids(voters)}"
+
+
+def _describe_position(own: PeerIdentity, server_id: int) -> str:
+    if not 1 <= server_id <= len(own.voters):
+        return f"server {server_id}"
+    node_id = own.voters[server_id - 1]
+    return f"the voter at {own.addresses[server_id - 1]}" if node_id is None else f"node {node_id}"
 
 
 def is_outdated(voter: PeerIdentity, witness: PeerIdentity) -> bool:
@@ -223,26 +229,23 @@ class PeerVerifier:
 
     def verify_dialed(self, server_id: int, identity: str | None) -> None:
         """Like `verify`, for a peer that has responded at the address of `server_id`."""
-        if identity is not None:
-            self._dialed[server_id] = PeerIdentity.decode(identity).key
+        if self._own is not None:
+            self._dialed[server_id] = self._decode(self._own(), server_id, identity).key
         self.verify(server_id, identity)
 
     def verify(self, server_id: int, identity: str | None) -> VoterKey | None:
         """Check the encoded identity of the peer that claims to be `server_id`, and return its key.
 
         Raises:
-            ProtocolError: The identity is malformed or does not match.
+            IdentityMismatch: The identity is missing or malformed, or does not match.
         """
-        if self._own is None or identity is None:
-            self.rejected.discard(server_id)
+        if self._own is None:
             return None
         own = self._own()
-        peer = PeerIdentity.decode(identity)
+        peer = self._decode(own, server_id, identity)
         was_dialed = self._dialed.get(server_id) == peer.key
         if mismatch := find_mismatch(own, peer, server_id, was_dialed) or self._find_conflict(own, peer):
-            # An outdated address can lead this server to itself. No later connection would clear its own ID.
-            if 1 <= server_id <= len(own.voters) and server_id != own.server_id:
-                self.rejected.add(server_id)
+            self._mark_rejected(own, server_id)
             log = self._log.info if _may_be_changing(own, peer) else self._log.error
             log("Rejecting node %d as a quorum peer: %s", peer.node_id, mismatch)
             raise IdentityMismatch(mismatch)
@@ -256,6 +259,25 @@ class PeerVerifier:
             self._on_outdated()
             raise IdentityMismatch("this node's metadata is outdated")
         return peer.key
+
+    def _decode(self, own: PeerIdentity, server_id: int, identity: str | None) -> PeerIdentity:
+        """Parse a peer's identity, or reject the peer with IdentityMismatch."""
+        try:
+            return PeerIdentity.decode(identity or "")
+        except ProtocolError:
+            reason = f"it sent no valid identity, {UNSUPPORTED_PEER}"
+            self._mark_rejected(own, server_id)
+            self._log.error(
+                "Rejecting %s as a quorum peer: %s. To upgrade from an earlier release, stop all nodes first",
+                _describe_position(own, server_id),
+                reason,
+            )
+            raise IdentityMismatch(reason) from None
+
+    def _mark_rejected(self, own: PeerIdentity, server_id: int) -> None:
+        # An outdated address can lead this server to itself. No later connection would clear its own ID.
+        if 1 <= server_id <= len(own.voters) and server_id != own.server_id:
+            self.rejected.add(server_id)
 
     def _find_conflict(self, own: PeerIdentity, peer: PeerIdentity) -> str | None:
         """Return why a peer whose settings match cannot join, given the recorded voter sets."""

@@ -9,7 +9,7 @@ A connection between a follower and its leader carries Jute QuorumPackets withou
 as a stream of unknown length, so the reader has to walk through it to find the end. It is the body of a snapshot file
 (zk/snapshot.py), and is stored as such.
 
-Four extensions use space that Apache ZooKeeper and earlier releases of pykbroker ignore:
+Four extensions use space that Apache ZooKeeper ignores:
 
 - A provisional server (quorum.py) sets a padding field of its notifications, and the config version of its FOLLOWER_INFO.
 - The identity of a voter (identity.py) follows the address in its greeting. Only a server that sent one gets an identity

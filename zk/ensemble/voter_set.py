@@ -22,7 +22,7 @@ VOTERS_PATH = "/zookeeper/voters"
 
 
 class VoterKey(NamedTuple):
-    """One voter. An earlier release of pykbroker reports neither its directory ID nor its address."""
+    """One voter. A record from before 1.0.0 can lack its directory ID and its address."""
 
     node_id: int
     directory_id: str | None = None

@@ -31,13 +31,10 @@ def format_broker(broker: BrokerImage, now_ms: int) -> bytes:
     plain = next((each for each in broker.endpoints if each.protocol == "PLAINTEXT"), None)
     host, port = ("null", -1) if plain is None else (quote(plain.host), plain.port)
     rack = "" if broker.rack is None else f',"rack":{quote(broker.rack)}'
-    first = f',"first_epoch":{broker.first_epoch}' if broker.first_epoch else ""  # not in Kafka
-    # These are not in Kafka either. Earlier pykbroker versions compare the logs of a broker that is `unsure`.
-    life = (
-        f',"life":{broker.incarnation}' + (',"unsure":true' if broker.incarnation > FIRST_INCARNATION else "")
-        if broker.incarnation
-        else ""
-    )
+
+    # Kafka has none of these fields.
+    first = f',"first_epoch":{broker.first_epoch}' if broker.first_epoch else ""
+    life = f',"life":{broker.incarnation}' if broker.incarnation else ""
     min_isr = f',"min_isr":{broker.static_min_isr}' if broker.static_min_isr else ""
     batches = ',"shutdown_batches":true' if broker.accepts_shutdown_batches else ""
     repair = ',"repair_source":true' if broker.is_repair_source else ""

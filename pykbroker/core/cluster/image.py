@@ -49,7 +49,7 @@ class BrokerImage(NamedTuple):
         damaged: The damaged offsets of its marked replicas (server/partitions/damaged_replicas.py).
         accepts_shutdown_batches: As the controller, it understands server/peers/shutdown_batch_tag.py.
         is_repair_source: A compacted log can be repaired from it. It returns empty batches to replica ID -2, and keeps its
-            tombstones while another replica is marked. Apache Kafka and pykbroker up to 1.6.0 do not report that.
+            tombstones while another replica is marked. Apache Kafka does not report that.
         reads_escaped_acls: It applies ACLs whose resource names are stored escaped (core/security/acl_znodes.py).
     """
 
@@ -73,14 +73,14 @@ class BrokerImage(NamedTuple):
 
     @property
     def waits_for_eligible(self) -> bool:
-        """Whether its high watermarks wait for eligible leader replicas. Apache Kafka's and pykbroker 1.0.0's do not."""
+        """Whether its high watermarks wait for eligible leader replicas. Apache Kafka's do not."""
         return self.static_min_isr > 0
 
     @property
     def log_incarnation(self) -> int:
         """The log incarnation to use in elections.
 
-        Apache Kafka and earlier pykbroker versions report none, so each of their restarts counts as a new incarnation.
+        Apache Kafka reports none, so each of its restarts counts as a new incarnation.
         Those numbers are negative, so they never equal a reported one.
         """
         return self.incarnation or -self.running_since

@@ -13,8 +13,8 @@ Invariants:
 So safety does not depend on where `min.insync.replicas` is set, or on when a change of it reaches each broker. The
 controller's view of the setting only decides which replicas are worth keeping.
 
-Apache Kafka and pykbroker 1.0.0 do not follow invariant 1, so a partition that they lead has no eligible replicas. In
-the stored state they read the eligible replicas as ISR members, which is safe (core/cluster/znodes.py).
+Apache Kafka does not follow invariant 1, so a partition that one of its brokers leads has no eligible replicas. In
+the stored state it reads the eligible replicas as ISR members, which is safe (core/cluster/znodes.py).
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ def effective_min_isr(image: ClusterImage, topic: TopicImage, leader: BrokerImag
 
 
 def has_unaware_leader(partition: PartitionImage, brokers: Mapping[int, BrokerImage]) -> bool:
-    """Return whether the partition has eligible replicas that its leader would not wait for, as during an upgrade."""
+    """Return whether the partition has eligible replicas that its leader would not wait for, as during a migration."""
     leader = brokers.get(partition.leader)
     return bool(partition.eligible) and leader is not None and not leader.waits_for_eligible
 

@@ -89,7 +89,7 @@ def is_safe_to_send(command: HostReplica, broker: BrokerImage) -> bool:
     """Return False if the command would make a broker the leader although it has restarted and may have lost records.
 
     An image can show the broker's new registration before the resulting election has been written. The broker may also
-    have restarted with an earlier version, which would ignore the eligible replicas.
+    have restarted as Apache Kafka, which would ignore the eligible replicas.
     """
     partition = command.partition
     if has_unaware_leader(partition, {broker.id: broker}):

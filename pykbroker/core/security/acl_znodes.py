@@ -6,8 +6,8 @@
     /kafka-acl-extended-changes/acl_changes_...   {"version":1,"resourceType":"TOPIC","name":"orders-",...}
 
 A resource name that ZooKeeper does not allow as a znode name, such as the group shop/orders, is stored and announced as
-pykbroker-escaped:shop%2Forders. Other names are stored unchanged, as in Kafka. Kafka and earlier versions of pykbroker read
-an escaped name as an ordinary one, so they keep those ACLs, but do not apply them to the intended resource.
+pykbroker-escaped:shop%2Forders. Other names are stored unchanged, as in Kafka. Kafka reads an escaped name as an
+ordinary one, so it keeps those ACLs, but does not apply them to the intended resource.
 
 Kafka counterparts: kafka.zk.ZkAclStore, ZkAclChangeStore and AclEntry.
 """

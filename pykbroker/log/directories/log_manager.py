@@ -37,7 +37,6 @@ from pykbroker.errors import ExitCode, StartError
 from pykbroker.log.checkpoints import (
     CLEAN_SHUTDOWN,
     META_PROPERTIES,
-    RECOVERED,
     format_clean_shutdown,
     format_meta_properties,
     read_starts_at_shutdown,
@@ -197,7 +196,6 @@ class LogManager(BrokerLogs):
             directory.starts_at_shutdown = read_starts_at_shutdown(self.files, path)
         # Remove it before any log is opened, so that a crash during loading counts as unclean.
         self.files.unlink(f"{path}/{CLEAN_SHUTDOWN}")
-        self.files.unlink(f"{path}/{RECOVERED}")  # After a downgrade, its entries would be outdated.
         if not directory.is_new:
             self.files.sync_directory(path)
         for file in directory.checkpoints:

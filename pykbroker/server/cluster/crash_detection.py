@@ -10,7 +10,7 @@ A broker that is ready offers itself for this test with an ephemeral znode that 
 5. No other offer leads to the same IP address and port, as it does while a name server gives a broker's former address.
 
 A timeout is never evidence, so a paused process, a slow disk and a network partition still take the session timeout.
-Other clients, Apache Kafka's brokers and pykbroker 1.1.0 create no such znode, and Apache ZooKeeper ignores it.
+Other clients and Apache Kafka's brokers create no such znode, and Apache ZooKeeper ignores it.
 
 A firewall, a proxy, or a name server that mixes up several brokers can make the verdict wrong. That loses no committed
 record, because no election depends on which brokers are alive (core/controller/leader_election.py). A broker that has

@@ -21,6 +21,7 @@ from pykbroker.config.kraft_quorum import Voter
 from pykbroker.server.cluster.shared_query import SharedQuery
 from pykbroker.text.addresses import split_address
 from zk.ensemble.change_rules import PENDING_CHANGE, NodeIds, format_ids, parse_ids
+from zk.ensemble.identity import UNSUPPORTED_PEER
 from zk.ensemble.peer_log import describe
 from zk.ensemble.voter_set import optional_text
 
@@ -58,11 +59,11 @@ class VoterStatus(NamedTuple):
 
     @classmethod
     def from_json(cls, fields: dict[str, Any]) -> VoterStatus:
-        return cls(**{name: fields[name] for name in cls._fields if name in fields})
+        return cls(**{name: fields[name] for name in cls._fields})
 
     @property
     def voter(self) -> Voter | None:
-        """The voter at its address in the leader's settings. Releases before 1.8.0 report none."""
+        """The voter at its address in the leader's settings. A single voter reports none."""
         address = split_address(str(self.address or ""))
         return None if address is None else Voter(self.node_id, *address)
 
@@ -102,7 +103,7 @@ class ChangeStatus(NamedTuple):
             is_ready=bool(fields["is_ready"]),
             waiting_for=parse_ids(fields["waiting_for"]),
             obstacle=str(fields["obstacle"]),
-            cluster_id=optional_text(fields.get("cluster_id")),
+            cluster_id=optional_text(fields["cluster_id"]),
         )
 
     @property
@@ -119,7 +120,7 @@ class QuorumStatus(NamedTuple):
 
     Attributes:
         voters: All voters by position. Only the leader fills it.
-        change: None for a single voter, and for a release before 1.8.0.
+        change: None for a single voter.
         pending_changes: The descriptions of the changes that are pending on any voter. `LeaderQuery` fills it.
     """
 
@@ -152,8 +153,8 @@ class QuorumStatus(NamedTuple):
                 last_zxid=int(fields["last_zxid"]),
                 committed_zxid=int(fields["committed_zxid"]),
                 voters=tuple(map(VoterStatus.from_json, fields["voters"])),
-                leader_address=fields.get("leader_address"),
-                change=ChangeStatus.from_json(fields["change"]) if fields.get("change") else None,
+                leader_address=fields["leader_address"],
+                change=None if fields["change"] is None else ChangeStatus.from_json(fields["change"]),
             )
         except (ValueError, TypeError, KeyError, OverflowError, RecursionError):
             return None
@@ -250,10 +251,12 @@ def _is_complete(responses: Mapping[Voter, QuorumStatus | str]) -> bool:
 async def request_status(connect: Connect, voter: Voter) -> QuorumStatus | str:
     """Return a voter's status, or why it has sent none. The caller sets the deadline."""
     try:
-        status = QuorumStatus.decode(await send_command(connect, voter, COMMAND))
+        response = await send_command(connect, voter, COMMAND)
     except COMMAND_ERRORS as error:
         return describe(error).removeprefix(f"{voter.address}: ")
-    return status or "it closed the connection without a status"
+    if not response:
+        return "it closed the connection without a status"
+    return QuorumStatus.decode(response) or f"it sent no valid status, {UNSUPPORTED_PEER}"
 
 
 async def send_command(connect: Connect, voter: Voter, command: bytes) -> bytes:

@@ -318,7 +318,7 @@ class QuorumVoter:
         if self.peer is not None:
             self.peer.announce_shutdown()
 
-    async def others_now_ms(self) -> int | None:
+    async def others_now_ms(self) -> int:
         """Return the other voters' time, as `latest_voter_time_ms` does. Call this on the broker's loop."""
         voters, server_id, _ = self._participation
         others = [each for position, each in enumerate(voters, 1) if position != server_id]

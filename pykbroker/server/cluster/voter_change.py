@@ -280,7 +280,7 @@ def evaluate_poll(
         if isinstance(response, str):
             obstacles[voter.id] = f"node {voter.id} does not respond at {voter} ({response})"
         elif (peer := response.change) is None:
-            obstacles[voter.id] = f"node {voter.id} runs alone, or runs a release before 1.8.0"
+            obstacles[voter.id] = f"node {voter.id} runs alone"
         elif peer.node_id != voter.id:
             obstacles[voter.id] = f"the address of node {voter.id}, {voter}, leads to node {peer.node_id}"
         elif own.cluster_id and peer.cluster_id and peer.cluster_id != own.cluster_id:

@@ -17,28 +17,28 @@ if TYPE_CHECKING:
     from zk.client_session import Connect
 
 TIMEOUT_S = 3.0
-STATE = re.compile(rb"^zk_server_state\t", re.MULTILINE)
 TIME = re.compile(rb"^zk_wall_clock_ms\t(\d{1,18})\n", re.MULTILINE)
 
 
-async def latest_voter_time_ms(connect: Connect, voters: Sequence[Voter]) -> int | None:
-    """Return the latest time that any of the voters reports, or None if they run a commit that reports none.
+async def latest_voter_time_ms(connect: Connect, voters: Sequence[Voter]) -> int:
+    """Return the latest time that any of the voters reports.
 
     The latest time is the right bound: a record expires when two clocks agree, and one slow clock cannot stop retention.
 
     Raises:
         ConnectionLoss: None of the voters is serving.
     """
-    responses: list[bytes] = []
+    times_ms: list[int] = []
 
     async def query(voter: Voter) -> None:
         with trio.move_on_after(TIMEOUT_S), suppress(*COMMAND_ERRORS):
-            if STATE.search(response := await send_command(connect, voter, b"mntr")):
-                responses.append(response)
+            response = await send_command(connect, voter, b"mntr")
+            if match := TIME.search(response):
+                times_ms.append(int(match[1]))
 
     async with trio.open_nursery() as nursery:
         for voter in voters:
             nursery.start_soon(query, voter)
-    if not responses:
+    if not times_ms:
         raise ConnectionLoss
-    return max((int(match[1]) for match in map(TIME.search, responses) if match), default=None)
+    return max(times_ms)

@@ -6,7 +6,7 @@ server/upkeep/repair scans for further damage, and repairs the marked replicas.
 
 The handover takes a moment, in which a consumer could read wrong records or skip missing ones. So a marked replica rejects
 reads up to the end of the damage. It does so only for `HANDOVER_TIMEOUT_MS` in each leader epoch, because the other
-replicas may be out of sync, or the controller may be an earlier version.
+replicas may be out of sync, or the controller may be Apache Kafka.
 """
 
 from __future__ import annotations

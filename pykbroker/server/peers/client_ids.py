@@ -1,7 +1,6 @@
 """The client IDs of pykbroker's own requests. Any client can send such an ID, so it must never grant a permission.
 
-A broker's ID contains a marker that no application uses by accident. It still begins with `broker-N-` and ends with its
-purpose, because pykbroker 1.0 recognizes brokers by those parts.
+A broker's ID contains a marker that no application uses by accident.
 """
 
 from __future__ import annotations
@@ -13,9 +12,6 @@ OBSERVER_CLIENT_ID = "pykbroker-console"
 faults or races to them, so observing a broker does not change a test.
 """
 MARKED_ID = re.compile(r"broker-\d+-pykbroker\.internal-(.+)")
-UNMARKED_ID = re.compile(
-    r"broker-\d+-(controller|fetcher-\d+|forwarding|markers|metrics|offsets|share state|transactions)"
-)
 
 
 def broker_client_id(broker_id: int, purpose: str) -> str:
@@ -28,9 +24,6 @@ def is_broker_client(client_id: str | None) -> bool:
 
 
 def purpose_of(client_id: str | None) -> str | None:
-    """Return the purpose of a broker's connection, or None for another client.
-
-    This also accepts the exact IDs of pykbroker 1.0, which a cluster needs during a rolling upgrade.
-    """
-    found = MARKED_ID.fullmatch(client_id or "") or UNMARKED_ID.fullmatch(client_id or "")
+    """Return the purpose of a broker's connection, or None for another client."""
+    found = MARKED_ID.fullmatch(client_id or "")
     return None if found is None else found[1]

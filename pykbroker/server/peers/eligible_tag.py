@@ -1,7 +1,7 @@
 """The eligible leader replicas in LeaderAndIsr and UpdateMetadata requests and in AlterPartition responses.
 
-Kafka has no field for them there, so they are in a tagged field of the partition's entry. Apache Kafka and pykbroker
-1.0.0 skip it. The field is a sequence of broker IDs (INT32), each followed by its log incarnation (INT64).
+Kafka has no field for them there, so they are in a tagged field of the partition's entry. Apache Kafka skips it.
+The field is a sequence of broker IDs (INT32), each followed by its log incarnation (INT64).
 """
 
 from __future__ import annotations

@@ -56,7 +56,7 @@ async def log_ends(
 async def epoch_ends(
     peer: Peer, epochs: Mapping[TopicPartition, int], timeout_s: float
 ) -> Mapping[TopicPartition, LogEnd]:
-    """Return where these leader epochs end in the peer's logs. Followers of Kafka and pykbroker 1.0.0 report nothing."""
+    """Return where these leader epochs end in the peer's logs. Kafka's followers report nothing."""
     topics: dict[str, list[OffsetForLeaderPartition]] = {}
     for (topic, index), epoch in epochs.items():
         topics.setdefault(topic, []).append(OffsetForLeaderPartition(partition=index, leader_epoch=epoch))

@@ -80,7 +80,7 @@ async def test_forwarding_works_across_a_controller_failover(
 @on_cluster()
 async def test_forwarded_request_is_not_forwarded_again(cluster: Cluster) -> None:
     broker_id = cluster.others(cluster.controller)[0]
-    async with await cluster.connect(broker_id, "broker-7-forwarding") as client:
+    async with await cluster.connect(broker_id, "broker-7-pykbroker.internal-forwarding") as client:
         rejected = await client.request("CreateTopics", **create_topics_fields("t"))
     assert rejected.topics[0].error_code == ErrorCode.NOT_CONTROLLER
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import logging
 
 import pytest
@@ -12,7 +13,7 @@ from tests.support.zk.simulated_ensemble import Ensemble, replica_on, with_ensem
 from zk.data import READ_ACL_UNSAFE
 from zk.ensemble import peer_log
 from zk.ensemble.digest import DigestedNodes
-from zk.ensemble.identity import PeerIdentity, PeerVerifier, find_mismatch
+from zk.ensemble.identity import IdentityMismatch, PeerIdentity, PeerVerifier, find_mismatch
 from zk.ensemble.packets import ProtocolError
 from zk.operations import Create, Delete, SetAcl, SetData
 
@@ -140,12 +141,31 @@ async def test_server_with_another_voter_list_is_rejected_and_both_sides_log_it(
 
 @pytest.mark.parametrize("index", range(3))
 @with_ensemble(is_started=False)
-async def test_server_without_an_identity_is_accepted(ensemble: Ensemble, index: int) -> None:
-    """Earlier releases send none."""
-    ensemble.servers[index].sends_identity = False
+async def test_server_without_an_identity_is_rejected(ensemble: Ensemble, index: int) -> None:
+    anonymous = ensemble.servers[index]
     ensemble.start()
     await ensemble.roles()
-    assert not rejections(ensemble)
+    anonymous.stop()
+    others = await ensemble.roles(*(each for each in ensemble.servers if each is not anonymous))
+    anonymous.sends_identity = False
+    anonymous.start()
+    await trio.sleep(30)
+    assert not anonymous.serving
+    assert all(each.serving for each in others)
+    expected = f"Rejecting node {anonymous.id} as a quorum peer: it sent no valid identity"
+    assert {each.split(",")[0] for each in rejections(ensemble)} == {expected}
+
+
+@pytest.mark.parametrize("method", ["verify", "verify_dialed"])
+async def test_identity_of_a_release_before_1_8_is_rejected(method: str, caplog) -> None:
+    fields = json.loads(PEER.encode())
+    del fields["member_of"]
+    verifier = PeerVerifier(lambda: OWN)
+    with pytest.raises(IdentityMismatch):
+        getattr(verifier, method)(2, json.dumps(fields))
+    assert verifier.rejected == {2}
+    assert "Rejecting node 20 as a quorum peer" in caplog.text
+    assert "1.8.0 or later" in caplog.text
 
 
 @with_ensemble(has_provisional=False)

@@ -8,7 +8,6 @@ import trio
 from pykbroker.testing.clock import VirtualClock
 from tests.support.world.timestamps import produce_now
 from tests.support.world.voters import VotingCluster, on_voting_cluster
-from zk import fourletter
 
 HOUR_MS = 3_600_000
 FREQUENT_CHECKS = {"log.retention.check.interval.ms": "5000", "log.initial.task.delay.ms": "0"}
@@ -47,12 +46,7 @@ async def test_quorum_leader_with_a_fast_clock_deletes_nothing(
     assert "minutes ahead of the metadata store's" in caplog.text
 
 
-@pytest.mark.parametrize("reports_time", [True, False], ids=["current voters", "voters of earlier commits"])
 @on_voting_cluster(FREQUENT_CHECKS, start=())
-async def test_one_slow_clock_does_not_stop_retention(
-    nodes: VotingCluster, reports_time: bool, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    if not reports_time:
-        monkeypatch.setitem(fourletter.COMMANDS, b"mntr", lambda server: "zk_server_state\tfollower\n")
+async def test_one_slow_clock_does_not_stop_retention(nodes: VotingCluster) -> None:
     await start_with_wrong_clock(nodes, 0, -2 * HOUR_MS, retention_ms=10_000)
     await nodes.wait_until(lambda: log_start(nodes) == 1, 60)

@@ -5,9 +5,10 @@ from __future__ import annotations
 import json
 
 import pytest
+import trio.testing
 
 from pykbroker.config.kraft_quorum import Voter
-from pykbroker.server.cluster.quorum_status import ChangeStatus, QuorumStatus, VoterStatus
+from pykbroker.server.cluster.quorum_status import ChangeStatus, QuorumStatus, VoterStatus, request_status
 from pykbroker.server.cluster.voter_change import evaluate_poll
 
 OLD = 1, 2, 3
@@ -44,15 +45,28 @@ def test_status_survives_its_encoding():
     "fields", [{"change": {"node_id": 1}}, {"change": [1]}, {"epoch": None}, {"voters": [{}]}]
 )
 def test_malformed_status_is_none(fields):
-    assert QuorumStatus.decode(json.dumps(OF_RELEASE_1_7 | fields).encode()) is None
+    valid = json.loads(status_of(None).encode())
+    assert QuorumStatus.decode(json.dumps(valid).encode()) is not None
+    assert QuorumStatus.decode(json.dumps(valid | fields).encode()) is None
 
 
-def test_change_waits_for_an_earlier_release():
-    earlier = QuorumStatus.decode(json.dumps(OF_RELEASE_1_7).encode())
-    assert earlier.voters_to_query() == []
-    status = poll(ChangeStatus(1, OLD, NEW), earlier, status_of(ChangeStatus(4, (), NEW, is_ready=True)))
+async def test_status_of_a_release_before_1_8_is_rejected():
+    async def connect(host, port):
+        ours, theirs = trio.testing.memory_stream_pair()
+        await theirs.send_all(json.dumps(OF_RELEASE_1_7).encode())
+        await theirs.send_eof()
+        return ours
+
+    reason = await request_status(connect, Voter(2, "b", 9093))
+    assert reason == "it sent no valid status, so it is not a voter of pykbroker 1.8.0 or later"
+
+
+def test_change_waits_for_a_node_that_runs_alone():
+    status = poll(
+        ChangeStatus(1, OLD, NEW), status_of(None), status_of(ChangeStatus(4, (), NEW, is_ready=True))
+    )
     assert (status.is_ready, status.waiting_for) == (False, (2,))
-    assert "before 1.8.0" in status.obstacle
+    assert status.obstacle == "node 2 runs alone"
 
 
 def test_blocked_change_names_the_node_to_recover():
