@@ -25,6 +25,7 @@ from __future__ import annotations
 
 import struct
 from collections.abc import Callable
+from functools import partial
 from typing import TYPE_CHECKING, NoReturn
 
 import trio
@@ -33,6 +34,7 @@ from pykbroker.api.bound_apis import BoundApi
 from pykbroker.api.context import Context, Handler
 from pykbroker.api.dispatch import Dispatcher
 from pykbroker.api.dispatchers import new_dispatcher
+from pykbroker.api.eager import eager
 from pykbroker.config.listeners import listener_protocol
 from pykbroker.errors import ApiError, shorten
 from pykbroker.machine.transport import Buffer
@@ -168,8 +170,7 @@ class SaslServerAuthenticator:
         if bound.api.key == SASL_AUTHENTICATE:
             return self._authenticate
         if bound.api.key == API_VERSIONS:
-            handle = bound.handle
-            return lambda ctx, request: self._api_versions(ctx, request, handle)
+            return partial(self._api_versions, bound.handle)
         name = bound.api.name
         return lambda ctx, request: self._reject(ctx, name)
 
@@ -192,8 +193,9 @@ class SaslServerAuthenticator:
             )
         raise ApiError(ErrorCode.ILLEGAL_SASL_STATE)
 
-    def _api_versions(
-        self, ctx: Context, request: ApiVersionsRequest, handle: Handler
+    @eager
+    async def _api_versions(
+        self, handle: Handler, ctx: Context, request: ApiVersionsRequest
     ) -> ApiVersionsResponse:
         """Handle ApiVersions, which is allowed once before the handshake."""
         state = self._state_of(ctx)
@@ -201,14 +203,15 @@ class SaslServerAuthenticator:
             self._reject(ctx, "ApiVersions")
         if state.has_sent_api_versions:
             raise ProtocolError("it sent ApiVersions twice before SASL authentication")
-        response = handle(ctx, request)
+        response = await handle(ctx, request)
         assert isinstance(response, ApiVersionsResponse)
         if response.error_code == ErrorCode.NONE:
             state.has_sent_api_versions = True
             ctx.connection.report_sasl_step(is_authenticated=False)
         return response
 
-    def _handshake(self, ctx: Context, request: SaslHandshakeRequest) -> SaslHandshakeResponse:
+    @eager
+    async def _handshake(self, ctx: Context, request: SaslHandshakeRequest) -> SaslHandshakeResponse:
         state = self._state_of(ctx)
         if state.exchange is not None:
             state.failure = "it sent SaslHandshake twice"

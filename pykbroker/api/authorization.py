@@ -22,12 +22,13 @@ Kafka counterpart: the AuthHelper calls in each handler of KafkaApis.
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Callable, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, NamedTuple, cast
 
-from pykbroker.api.bound_apis import BoundApi, HandlerWrapper, Hooks, build_error_response
-from pykbroker.api.context import Context, MaybeAwaitable
+from pykbroker.api.bound_apis import BoundApi, HandlerWrapper, Hooks, build_error_response, call_handler
+from pykbroker.api.context import Context, HandlerResult
+from pykbroker.api.eager import eager
 from pykbroker.api.handlers.metadata import NO_TOPICS
 from pykbroker.api.named_resources import (
     CLUSTER_NAME,
@@ -172,42 +173,23 @@ class AuthorizingHandler:
             or bool(fields_to_visit(response, is_operations_field))
         )
 
-    def handle(self, ctx: Context, request: WireStruct) -> MaybeAwaitable[WireStruct | None]:
-        if ctx.is_large:
-            return self._handle_large(ctx, request)
-        is_allowed = self.allows_all(ctx, request)
+    @eager
+    async def handle(self, ctx: Context, request: WireStruct) -> HandlerResult:
+        """Pass the authorized part of the request to the handler, and add the errors of the other parts."""
+        is_allowed = not ctx.is_large and self.allows_all(ctx, request)
         if is_allowed and not self._changes_response:
-            return self._handle(ctx, request)
+            return await self._handle(ctx, request)
 
         resolve = self._new_resolver(ctx)
-        authorized, denials = (request, []) if is_allowed else self._authorize(ctx, request, resolve)
+        authorized: WireStruct | None = request
+        denials: Denials = []
+        if not is_allowed:
+            authorized, denials = await ctx.maybe_offload(self._authorize, ctx, request, resolve)
         if authorized is not None and not denials and not self._changes_response:
-            return self._handle(ctx, authorized)
+            return await self._handle(ctx, authorized)
 
         self._log_denials(ctx, denials)
-        response = None if authorized is None else self._handle(ctx, authorized)
-        if response is not None and not isinstance(response, WireStruct):
-            return self._await_response(ctx, response, denials, resolve)
-        return self._complete(ctx, response, denials, resolve)
-
-    async def _handle_large(self, ctx: Context, request: WireStruct) -> WireStruct | None:
-        resolve = self._new_resolver(ctx)
-        authorized, denials = await ctx.maybe_offload(self._authorize, ctx, request, resolve)
-        self._log_denials(ctx, denials)
-        response = None if authorized is None else self._handle(ctx, authorized)
-        return await self._await_response(ctx, response, denials, resolve)
-
-    async def _await_response(
-        self,
-        ctx: Context,
-        response: MaybeAwaitable[WireStruct | None],
-        denials: Denials,
-        resolve: TopicResolver,
-    ) -> WireStruct | None:
-        if isinstance(response, Awaitable):
-            response = await response
-        if not denials and not self._changes_response:
-            return response
+        response = None if authorized is None else await call_handler(self._handle, ctx, authorized)
         return await ctx.maybe_offload(self._complete, ctx, response, denials, resolve)
 
     def _new_resolver(self, ctx: Context) -> TopicResolver:

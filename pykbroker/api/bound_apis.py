@@ -4,11 +4,14 @@ from __future__ import annotations
 
 import os
 import struct
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Callable, Coroutine, Sequence
 from functools import cache
+from inspect import iscoroutinefunction
 from typing import Any, NamedTuple, ParamSpec, TypeVar
 
-from pykbroker.api.context import Context, Handler
+from pykbroker.api.context import Context, Handler, HandlerResult
+from pykbroker.api.delayed_operations import DelayedOperation
+from pykbroker.api.eager import eager, is_eager
 from pykbroker.api.served_versions import BY_KEY, Api
 from pykbroker.errors import ApiError
 from pykbroker.machine.transport import Buffer
@@ -61,6 +64,8 @@ Request = WireStruct | bytes
 """A request. It stays encoded if it was passed to a cache."""
 ResponseBody = WireStruct | Encoded | None
 """None means that the client expects no response."""
+CacheResult = ResponseBody | DelayedOperation[Any] | Coroutine[object, None, ResponseBody]
+"""A response, or an operation or a coroutine that will have it. The coroutine needs a task."""
 
 
 class Cache:
@@ -75,7 +80,7 @@ class Cache:
     def __init__(self, bound: BoundApi) -> None:
         self.bound = bound
 
-    def respond(self, ctx: Context, body: bytes) -> ResponseBody | Awaitable[ResponseBody]:
+    def respond(self, ctx: Context, body: bytes) -> CacheResult:
         """Return None if the request needs the handler. Otherwise call either `on_cached` or `handle` of the API."""
         raise NotImplementedError
 
@@ -84,7 +89,8 @@ class Hooks(NamedTuple):
     """How a feature takes part in the requests of one API version. The API's cache stays on.
 
     Attributes:
-        handle: Replaces `BoundApi.handle`, and usually calls it.
+        handle: Replaces `BoundApi.handle`, and usually calls it. It is written like a handler (eager.py), or is a plain
+            function that returns the coroutine of the handler that it replaces, or of `Context.run_in_task`.
         diverts: Returns whether `handle` must see the current request, so that the cache may not respond to it.
         on_cached: Receives the encoded body of each request that the cache takes, instead of `handle`.
         on_response: Receives each request with its response, before the response is encoded.
@@ -151,7 +157,8 @@ class BoundApi:
         if is_checked := os.environ.get("PYKBROKER_WIRE_CHECK") == "1":
             self.parse, self.build = close_on_mismatch(self.parse), close_on_mismatch(self.build)
         self.cls: Any = response.cls
-        self.handle, self.error_response = api.handler()
+        handle, self.error_response = api.handler()
+        self.handle = with_task_unless_eager(handle)
         self.max_inline_bytes = LARGE_PRODUCE_BYTES if api.key == PRODUCE else LARGE_REQUEST_BYTES
         self.flexible_header: bool = request.flexible_version(version)
         is_flexible = response.flexible_version(version) and api.key != API_VERSIONS
@@ -169,10 +176,11 @@ class BoundApi:
         hooks = wrapper(self)
         if not isinstance(hooks, Hooks):
             if hooks is not self.handle:
-                self.handle = hooks
+                self.handle = with_task_unless_eager(hooks)
                 self.cache_type = None
             return
-        self.handle = hooks.handle or self.handle
+        if hooks.handle is not None:
+            self.handle = with_task_unless_eager(hooks.handle)
         self.allows = hooks.allows or self.allows
         self.diversions += filter(None, [hooks.diverts])
         self.cache_observers += filter(None, [hooks.on_cached])
@@ -205,12 +213,22 @@ class BoundApi:
             raise ProtocolError(f"{name} of {end - at} bytes: out of memory while parsing it") from None
 
 
-async def call_handler(
-    bound: BoundApi, ctx: Context, request: WireStruct, handle: Handler | None = None
-) -> Any:
-    """Return the handler's response, waiting for it if necessary. A wrapper passes the `handle` that it replaces."""
-    response = (handle or bound.handle)(ctx, request)
-    return response if response is None or isinstance(response, WireStruct) else await response
+def with_task_unless_eager(handle: Handler) -> Handler:
+    """Apply rule 1 of eager.py."""
+    if is_eager(handle) or not iscoroutinefunction(handle):
+        return handle
+
+    def handle_in_task(ctx: Context, request: WireStruct) -> Coroutine[object, None, HandlerResult]:
+        return ctx.run_in_task(handle, ctx, request)
+
+    return handle_in_task
+
+
+@eager
+async def call_handler(handle: Handler, ctx: Context, request: WireStruct) -> Any:
+    """Return the handler's response, waiting for its `DelayedOperation` if it returns one."""
+    result = await handle(ctx, request)
+    return await ctx.run_in_task(result.wait) if isinstance(result, DelayedOperation) else result
 
 
 def build_error_response(bound: BoundApi, ctx: Context, request: WireStruct, error: ApiError) -> Any:

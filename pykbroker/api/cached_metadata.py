@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Hashable
+from collections.abc import Hashable
 from typing import cast
 
 import trio
 
-from pykbroker.api.bound_apis import LARGE_REQUEST_BYTES, BoundApi, Cache, Encoded, ResponseBody
-from pykbroker.api.context import Context, MaybeAwaitable
-from pykbroker.api.long_requests import maybe_await, use_and_free
+from pykbroker.api.bound_apis import LARGE_REQUEST_BYTES, BoundApi, Cache, CacheResult, Encoded, ResponseBody
+from pykbroker.api.context import Context
+from pykbroker.api.eager import eager, start
+from pykbroker.api.long_requests import use_and_free
 from pykbroker.server.cluster.response_cache import ResponseCache
 from wire.contents import errors_in
 from wire.messages.metadata import MetadataResponse
@@ -18,7 +19,7 @@ from wire.messages.metadata import MetadataResponse
 class CachedMetadata(Cache):
     max_request_bytes = LARGE_REQUEST_BYTES
 
-    def respond(self, ctx: Context, body: bytes) -> ResponseBody | Awaitable[ResponseBody]:
+    def respond(self, ctx: Context, body: bytes) -> CacheResult:
         if ctx.rejected_by is not None:
             return None  # The handler may close the connection.
         broker = ctx.broker
@@ -38,7 +39,7 @@ class CachedMetadata(Cache):
         )
         cached: Encoded | None = responses.get(key)
         if cached is None:
-            return Miss(self.bound, ctx, body, responses, key, controller_id).respond()
+            return start(ctx, Miss(self.bound, ctx, body, responses, key, controller_id).respond())
         if self.bound.cache_observers:
             self.bound.on_cached(ctx, body)
         return cached
@@ -63,37 +64,34 @@ class Miss:
         self._key = key
         self._controller_id = controller_id
 
-    def respond(self) -> ResponseBody | Awaitable[ResponseBody]:
-        if (in_progress := self._responses.in_progress.get(self._key)) is not None:
-            return self._reuse(in_progress)
-        response = self._handle()
-        if isinstance(response, Awaitable):
-            self._responses.in_progress[self._key] = trio.Event()
-            return self._store_later(response)
-        return self._store(self._encode(response)) if self._is_cacheable(response) else response
+    @eager
+    async def respond(self) -> ResponseBody:
+        ctx = self._ctx
+        in_progress = self._responses.in_progress.get(self._key)
+        if in_progress is not None:
+            # Another connection has sent an identical request, whose response may get cached.
+            await ctx.run_in_task(in_progress.wait)
+            cached: Encoded | None = self._responses.get(self._key)
+            if cached is None:
+                return await self._call_handler()
+            self._bound.on_cached(ctx, self._body)
+            return cached
 
-    def _handle(self) -> MaybeAwaitable[MetadataResponse]:
-        request = self._bound.decode(self._body, 0, len(self._body))
-        return cast("MaybeAwaitable[MetadataResponse]", self._bound.handle(self._ctx, request))
-
-    async def _reuse(self, in_progress: trio.Event) -> ResponseBody:
-        """Wait for another connection's identical request, and reuse its response if that was cached."""
-        await in_progress.wait()
-        cached: Encoded | None = self._responses.get(self._key)
-        if cached is None:
-            response: ResponseBody = await maybe_await(self._handle())
-            return response
-        self._bound.on_cached(self._ctx, self._body)
-        return cached
-
-    async def _store_later(self, pending: Awaitable[MetadataResponse]) -> ResponseBody:
+        self._responses.in_progress[self._key] = trio.Event()
         try:
-            only_reference = [await pending]
+            only_reference = [await self._call_handler()]
             if not self._is_cacheable(only_reference[0]):
                 return only_reference.pop()
-            return self._store(await self._ctx.maybe_offload(use_and_free, self._encode, only_reference))
+            if ctx.is_large:
+                return self._store(await ctx.run_in_thread(use_and_free, self._encode, only_reference))
+            return self._store(self._encode(only_reference[0]))
         finally:
             self._responses.in_progress.pop(self._key).set()
+
+    @eager
+    async def _call_handler(self) -> MetadataResponse:
+        request = self._bound.decode(self._body, 0, len(self._body))
+        return cast("MetadataResponse", await self._bound.handle(self._ctx, request))
 
     def _is_cacheable(self, response: MetadataResponse) -> bool:
         """Return whether the response is right for every such request to this image.

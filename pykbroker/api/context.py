@@ -3,17 +3,22 @@
 Each connection has one `Context` and reuses it, since its requests are handled strictly in sequence. A handler must not
 keep the context after it has responded. A pipelined request continues with a copy.
 
+The context's coroutine methods are the ways in which a handler can wait before it has a task (eager.py).
+
 Kafka counterpart: RequestContext.
 """
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Coroutine
 from functools import partial
-from typing import TYPE_CHECKING, Any, Protocol, TypeVar, TypeVarTuple, Union
+from typing import TYPE_CHECKING, Any, Protocol, TypeVar, TypeVarTuple
 
-from pykbroker.api.long_requests import RequestThreads
+from pykbroker.api.delayed_operations import DelayedOperation
+from pykbroker.api.eager import move_to_task
+from pykbroker.api.long_requests import RequestThreads, Steps, run_cooperatively, run_inline
 from pykbroker.core.security.operations import AclOperation, ResourceType
+from pykbroker.machine.time_slice import TimeSlice
 from pykbroker.server.controller.topic_admin import no_quota
 from wire.schema import WireStruct
 
@@ -22,10 +27,9 @@ if TYPE_CHECKING:
     from pykbroker.core.coordinator_machine import CommandWithResult
     from pykbroker.core.fetch_sessions import SessionKey, SessionPartition
     from pykbroker.server.coordinators.coordinator import Coordinator
-    from pykbroker.server.coordinators.pending_results import PendingLoad, PendingResult
     from pykbroker.server.net.connection import Connection
     from pykbroker.server.partitions.partition import Partition
-    from pykbroker.server.partitions.waiters import FetchWaiter
+    from pykbroker.server.partitions.waiters import RequestWaiter
     from wire.messages.fetch import FetchRequest
     from wire.messages.metadata import MetadataResponseBroker
     from wire.messages.share_fetch import ShareFetchRequest
@@ -35,10 +39,10 @@ Result = TypeVar("Result")
 Arguments = TypeVarTuple("Arguments")
 AnyFetch = TypeVar("AnyFetch", "FetchRequest", "ShareFetchRequest")
 
-MaybeAwaitable = Union[T, Awaitable[T]]  # noqa: UP007 - mypy takes T | ... for no type
-"""A handler's return type: the response, or a coroutine or `DelayedOperation` that returns it."""
-Handler = Callable[["Context", Any], MaybeAwaitable[WireStruct | None]]
-"""A function that takes a request, whose class depends on the API. None means that the client expects no response."""
+HandlerResult = WireStruct | DelayedOperation[Any] | None
+"""The response, an operation that will have it, or None if the client expects no response."""
+Handler = Callable[["Context", Any], Coroutine[object, None, HandlerResult]]
+"""A function that takes a request, whose class depends on the API. Its coroutine can start without a task."""
 
 
 class HandlerQuotas(Protocol):
@@ -65,6 +69,7 @@ class Context:
         began_ns: The work clock at its arrival, if the API has observers.
         recorded: What a test broker has recorded of it.
         skips_idle_partitions: A fetch session does not read the partitions that have not changed.
+        has_task: The handler runs in a task of its own. That is false only inside `eager.start`.
         is_large: The request or its response is large, so slow steps run in worker threads.
         broker_list_cache: The image's brokers, and the broker list for Metadata responses that was built from them for this
             client.
@@ -81,6 +86,7 @@ class Context:
 
     __slots__ = (
         "_threads",
+        "_time_slice",
         "began_ns",
         "broker",
         "broker_list_cache",
@@ -91,6 +97,7 @@ class Context:
         "first_request_ms",
         "follower_progress",
         "has_fetched_nothing",
+        "has_task",
         "is_large",
         "is_served_alone",
         "quota_usage",
@@ -117,11 +124,12 @@ class Context:
         self.correlation_id = self.request_bytes = self.began_ns = 0
         self.recorded: Any = None
         self.skips_idle_partitions = True
+        self.has_task = True
         self.is_large = False
         self.broker_list_cache: tuple[object, tuple[list[MetadataResponseBroker], frozenset[int]]] | None = (
             None
         )
-        self.fetch_waiter: FetchWaiter | None = None
+        self.fetch_waiter: RequestWaiter | None = None
         self.follower_progress: dict[SessionKey, SessionPartition] | None = None
         self.has_fetched_nothing = False
         self.rejected_by: Partition | None = None
@@ -130,6 +138,7 @@ class Context:
         self.quota_usage: HandlerQuotas | None = None
         self.software = ("unknown", "unknown")
         self._threads = threads
+        self._time_slice: TimeSlice | None = None
         self.warn_about_client = warn_about_client
 
     def take_request(self) -> Context:
@@ -184,52 +193,57 @@ class Context:
             else partial(self.quota_usage.charge_mutations, self.version >= strict_since)
         )
 
+    async def run_in_task(self, function: Callable[[*Arguments], Awaitable[T]], *arguments: *Arguments) -> T:
+        """Await a function that may use Trio, after moving the handler to a task if it has none yet."""
+        if not self.has_task:
+            await move_to_task()
+            self._time_slice = None
+        return await function(*arguments)
+
     async def run_in_thread(self, work: Callable[[*Arguments], T], *arguments: *Arguments) -> T:
         """Run `work` in a worker thread and mark the request as large. `work` may read only data that does not change."""
         self.is_large = True
         threads = self._threads = self._threads or RequestThreads()
-        return await threads.run(work, *arguments)
+        return await self.run_in_task(partial(threads.run, work, *arguments))
 
     async def run_decompression(self, work: Callable[[int], T], limit: int) -> T:
         """Like `run_in_thread`, for `RequestThreads.run_decompression`."""
         self.is_large = True
         threads = self._threads = self._threads or RequestThreads()
-        return await threads.run_decompression(work, limit)
+        return await self.run_in_task(threads.run_decompression, work, limit)
 
-    async def maybe_offload(self, work: Callable[[*Arguments], T], *arguments: *Arguments) -> T:
-        """Run `work` in a worker thread if the request is large, and inline otherwise."""
-        return await self.run_in_thread(work, *arguments) if self.is_large else work(*arguments)
+    async def maybe_offload(
+        self, work: Callable[[*Arguments], T], *arguments: *Arguments, is_large: bool = False
+    ) -> T:
+        """Run `work` in a worker thread if the request is large or `is_large` is set, and at once otherwise."""
+        if is_large or self.is_large:
+            return await self.run_in_thread(work, *arguments)
+        return work(*arguments)
 
-    def call_coordinator(
-        self,
-        coordinator: Coordinator[Any, Any],
-        key: str,
-        command: CommandWithResult[Result],
-        respond: Callable[[Result], T],
-        is_large: Callable[[Result], bool] = lambda _: False,
-    ) -> MaybeAwaitable[T]:
-        """Submit one command to the coordinator of a group or transactional ID, and return the handler's response.
+    async def run_steps(self, steps: Steps[T]) -> T:
+        """Run the steps on the event loop. If the request is large, other tasks run in between."""
+        if self.is_large:
+            return await self.run_in_task(run_cooperatively, self.broker.clock, steps)
+        return run_inline(steps)
 
-        Args:
-            respond: Builds the response from the coordinator's result.
-            is_large: Returns whether a result is large. If such a result had to be awaited, a worker thread builds the
-                response.
+    async def yield_if_due(self) -> None:
+        """Let other tasks run once per millisecond. Call this between the steps of long work."""
+        await self.run_in_task(self._yield_if_due)
+
+    async def _yield_if_due(self) -> None:
+        self._time_slice = self._time_slice or TimeSlice(self.broker.clock)
+        await self._time_slice.yield_if_due()
+
+    async def call_coordinator(
+        self, coordinator: Coordinator[Any, Any], key: str, command: CommandWithResult[Result]
+    ) -> Result:
+        """Submit one command to the coordinator of a group or transactional ID, and return its result.
 
         Raises:
             ApiError: See `Coordinator.post`.
         """
         pending = coordinator.post(key, command)
-        return respond(pending.result) if pending.is_done else self._await_result(pending, respond, is_large)
-
-    async def _await_result(
-        self,
-        pending: PendingResult[Result] | PendingLoad[Result],
-        respond: Callable[[Result], T],
-        is_large: Callable[[Result], bool],
-    ) -> T:
-        result = await pending.wait()
-        self.is_large = self.is_large or is_large(result)
-        return await self.maybe_offload(respond, result)
+        return pending.result if pending.is_done else await self.run_in_task(pending.wait)
 
     @property
     def controller_id(self) -> int:

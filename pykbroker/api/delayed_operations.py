@@ -1,8 +1,8 @@
 """Requests that wait for partitions: a Fetch for records, and a Produce for its replicas or its flush.
 
 Starting a Trio task with a timeout, and waking it, costs more than such a request itself. So a handler returns a
-`DelayedOperation`, which purgatory.py completes without a task of its own. An operation can
-also be awaited like a coroutine, which is what faults and request quotas do.
+`DelayedOperation`, which purgatory.py completes without a task of its own. A request that has a task anyway, or needs one
+for a fault or a request quota, awaits `wait` instead.
 
 Kafka counterpart: DelayedOperation.
 """
@@ -10,13 +10,13 @@ Kafka counterpart: DelayedOperation.
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Coroutine, Generator
+from collections.abc import Callable, Coroutine
 from types import CoroutineType
 from typing import Any, Generic, TypeVar
 
 import trio
 
-from pykbroker.server.partitions.waiters import FetchWaiter
+from pykbroker.server.partitions.waiters import RequestWaiter
 
 T = TypeVar("T")
 
@@ -28,7 +28,7 @@ class DelayedOperation(ABC, Generic[T]):
     """
 
     deadline: float
-    waiter: FetchWaiter
+    waiter: RequestWaiter
     is_expired = False
 
     @abstractmethod
@@ -51,9 +51,10 @@ class DelayedOperation(ABC, Generic[T]):
         self.is_expired = True
         self.waiter.wake()  # Wake up through the queue, because thousands of requests may time out at once.
 
-    def __await__(self) -> Generator[object, None, T]:
+    async def wait(self) -> T:
+        """Wait for the response in the current task."""
         self.watch(None)
-        return self.complete_in_task(None).__await__()
+        return await self.complete_in_task(None)
 
     async def complete_in_task(self, attempt: Any) -> T:
         """Wait for the response. `attempt` is the last result of `try_complete`."""

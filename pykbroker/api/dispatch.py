@@ -5,7 +5,8 @@
 
 Every request takes these steps in `Dispatcher.serve`. Authorization, metrics and fault injection add their hooks to the
 steps of an API version at its first request (bound_apis.py). `account` charges the quotas, sets the throttle time and
-notifies the observers. If the handler has to wait, the last two steps run when it has finished.
+notifies the observers. The handler starts without a task (eager.py). If it has to wait, the last two steps run when it has
+finished.
 
 An unsupported API key or version, or a body that cannot be parsed, closes the connection with one log line (ProtocolError),
 because such a client could not read any response. The exception is an ApiVersions request that is too new (KIP-511): its
@@ -41,10 +42,11 @@ from pykbroker.api.bound_apis import (
     unsupported_version_frame,
 )
 from pykbroker.api.cached_metadata import CachedMetadata
-from pykbroker.api.context import Context, Handler, MaybeAwaitable
+from pykbroker.api.context import Context
 from pykbroker.api.delayed_operations import DelayedOperation
+from pykbroker.api.eager import start as start_eagerly
 from pykbroker.api.error_codes import client_error
-from pykbroker.api.forwarding import handle_or_forward
+from pykbroker.api.forwarding import handle_on_controller
 from pykbroker.api.long_requests import RequestThreads, use_and_free
 from pykbroker.api.pending_flushes import FLUSH_AWAITING_APIS, handle_after_flushes
 from pykbroker.api.produce_pipeline import ProducePipeline
@@ -188,7 +190,7 @@ class Dispatcher:
                 if ctx.request_bytes > bound.max_inline_bytes:
                     return self._process_large(bound, ctx, buffer, at, end)
                 request = bound.decode(buffer, at, end)
-                result = bound.handle(ctx, request)
+                result = start_eagerly(ctx, bound.handle(ctx, request))
         except Exception as error:
             result = error_response(bound, ctx, request, error)
         if type(result) is Encoded or type(result) is bound.cls or result is None:
@@ -214,7 +216,7 @@ class Dispatcher:
 
         # A task is needed to measure the time of a waiting request, for a request quota.
         if usage is not None and usage.is_timed:
-            return respond_later(bound, ctx, request, operation)
+            return respond_later(bound, ctx, request, operation.wait())
         encode_now = partial(respond, bound, ctx, request)
         encode_later = partial(respond_later, bound, ctx, request)
         self._purgatory.add(
@@ -262,7 +264,7 @@ class Dispatcher:
         request = await ctx.run_in_thread(bound.decode, buffer, at, end)
         del buffer  # A waiting Produce request frees it (`Connection.release_buffer`).
         try:
-            return await respond_later(bound, ctx, request, call_handler(bound, ctx, request))
+            return await respond_later(bound, ctx, request, call_handler(bound.handle, ctx, request))
         finally:
             if size > SLOW_TO_FREE_BYTES:
                 only_reference = [request]
@@ -422,15 +424,6 @@ def error_response(bound: BoundApi, ctx: Context, request: Request, error: Excep
 
 def cannot_respond(bound: BoundApi, error: Exception) -> ProtocolError:
     return ProtocolError(f"{bound.api.name} v{bound.version}: no response is possible: {error!r}")
-
-
-def handle_on_controller(
-    bound: BoundApi, handle: Handler, ctx: Context, request: WireStruct
-) -> MaybeAwaitable[WireStruct | None]:
-    """Call the handler if this broker is the controller, and forward the request to the controller otherwise."""
-    if not ctx.broker.metadata_store.is_shared:  # a standalone broker is always the controller
-        return handle(ctx, request)
-    return handle_or_forward(bound, handle, ctx, request)
 
 
 def skip_header_tags(buffer: Buffer, at: int, end: int) -> int:

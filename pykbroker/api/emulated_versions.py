@@ -12,8 +12,9 @@ from functools import cached_property, partial
 from typing import TYPE_CHECKING
 
 from pykbroker.api.bound_apis import BoundApi, HandlerWrapper
-from pykbroker.api.context import Handler, MaybeAwaitable
+from pykbroker.api.context import Handler, HandlerResult
 from pykbroker.api.dispatch import Dispatcher
+from pykbroker.api.eager import eager
 from pykbroker.api.served_versions import APIS, BY_KEY, DESCRIBE_QUORUM, own_apis
 from pykbroker.api.single_voter import QUORUM_APIS
 from pykbroker.core.cluster.features import SETTINGS
@@ -90,16 +91,20 @@ class EmulatingDispatcher(Dispatcher):
         lowest, highest = self._accepted[API_VERSIONS]
         row = ApiVersion(api_key=API_VERSIONS, min_version=lowest, max_version=highest)
         bound = BoundApi(BY_KEY[API_VERSIONS], 0, self._uses_construct)
-        bound.handle = lambda _ctx, _request: ApiVersionsResponse(
-            error_code=ErrorCode.UNSUPPORTED_VERSION, api_keys=[row]
-        )
+
+        @eager
+        async def handle(_ctx: Context, _request: WireStruct) -> ApiVersionsResponse:
+            return ApiVersionsResponse(error_code=ErrorCode.UNSUPPORTED_VERSION, api_keys=[row])
+
+        bound.handle = handle
         return bound
 
 
-def handle_for_brokers(
+@eager
+async def handle_for_brokers(
     handle: Handler, reason: str, ctx: Context, request: WireStruct
-) -> MaybeAwaitable[WireStruct | None]:
+) -> HandlerResult:
     """Call the handler for another broker, and close the connection of any other client."""
     if purpose_of(ctx.client_id) is None:
         raise ProtocolError(reason)
-    return handle(ctx, request)
+    return await handle(ctx, request)

@@ -21,9 +21,9 @@ from typing import Any
 
 import trio
 
-from pykbroker.api.bound_apis import BoundApi
-from pykbroker.api.context import Context, Handler
-from pykbroker.api.long_requests import maybe_await
+from pykbroker.api.bound_apis import BoundApi, call_handler
+from pykbroker.api.context import Context, Handler, HandlerResult
+from pykbroker.api.eager import eager
 from pykbroker.errors import ApiError
 from pykbroker.machine.transport import Buffer
 from pykbroker.server.peers.client_ids import purpose_of
@@ -53,13 +53,24 @@ class RawMessage:
         return lambda data, start, end: (data[start:end], end)
 
 
-async def handle_or_forward(
+@eager
+async def handle_on_controller(
+    bound: BoundApi, handle: Handler, ctx: Context, request: WireStruct
+) -> HandlerResult:
+    """Call the handler if this broker is the controller, and forward the request to the controller otherwise."""
+    # A standalone broker is always the controller.
+    if ctx.broker.metadata_store.is_shared and not (is_forwarded(ctx) or has_mutation_quota(ctx)):
+        response = await ctx.run_in_task(get_controller_response, bound, handle, ctx, request)
+        if response is not None:
+            return response
+    return await handle(ctx, request)
+
+
+async def get_controller_response(
     bound: BoundApi, handle: Handler, ctx: Context, request: WireStruct
 ) -> WireStruct | None:
-    """Return the controller's response: from `handle` if this broker is the controller, and by forwarding otherwise."""
+    """Return the controller's response, or None if there is no controller in time. This broker can become the controller."""
     deadline = trio.current_time() + FORWARD_TIMEOUT_S
-    if is_forwarded(ctx) or has_mutation_quota(ctx):
-        deadline = 0.0
     while trio.current_time() < deadline:
         if ctx.broker.controller.active:
             response = await handle_locally(handle, ctx, request)
@@ -68,7 +79,7 @@ async def handle_or_forward(
         if response is not None:
             return response
         await trio.sleep(RETRY_S)
-    return await maybe_await(handle(ctx, request))
+    return None
 
 
 def is_forwarded(ctx: Context) -> bool:
@@ -83,7 +94,7 @@ def has_mutation_quota(ctx: Context) -> bool:
 async def handle_locally(handle: Handler, ctx: Context, request: WireStruct) -> WireStruct | None:
     """Handle the request locally. Return None if it turns out that this broker is no longer the controller."""
     try:
-        response: WireStruct | None = await maybe_await(handle(ctx, request))
+        response: WireStruct | None = await call_handler(handle, ctx, request)
     except ApiError as error:
         if error.code is ErrorCode.NOT_CONTROLLER:
             return None

@@ -11,11 +11,11 @@ remedies:
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Generator
+from collections.abc import Callable, Generator
 from contextlib import suppress
 from contextvars import ContextVar
 from time import thread_time_ns
-from typing import TypeVar, TypeVarTuple, Union
+from typing import TypeVar, TypeVarTuple
 
 import trio
 
@@ -122,11 +122,6 @@ def collect_chunks(message: object, parts: list[list[object]]) -> None:
             for element in value:
                 if hasattr(element, "__slots__"):
                     collect_chunks(element, parts)
-
-
-async def maybe_await(response: Union[T, Awaitable[T]]) -> T:  # noqa: UP007 - see context.py
-    """Return a handler's response, awaiting it if necessary."""
-    return await response if isinstance(response, Awaitable) else response
 
 
 async def run_cooperatively(clock: Clock, steps: Steps[T]) -> T:

@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import Any
 
 from pykbroker.api.bound_apis import BoundApi, Hooks
-from pykbroker.api.context import Context, MaybeAwaitable
-from wire.schema import WireStruct
+from pykbroker.api.context import Context, HandlerResult
+from pykbroker.api.eager import eager
 
 JOINING_APIS = ("JoinGroup", "ConsumerGroupHeartbeat")
 MEMBER_APIS = (*JOINING_APIS, "SyncGroup", "Heartbeat", "OffsetCommit")
@@ -18,14 +18,15 @@ def track_member_connections(bound: BoundApi) -> Hooks:
         return Hooks()
     handle = bound.handle
 
-    def track_and_handle(ctx: Context, request: Any) -> MaybeAwaitable[WireStruct | None]:
+    @eager
+    async def track_and_handle(ctx: Context, request: Any) -> HandlerResult:
         members = ctx.broker.groups.disconnected_members
         if request.member_id:
             members.track(request.group_id, request.member_id, ctx.connection)
         is_join = name == "JoinGroup" or (name == "ConsumerGroupHeartbeat" and request.member_epoch == 0)
         if is_join:
             members.before_join(request.group_id)
-        return handle(ctx, request)
+        return await handle(ctx, request)
 
     return Hooks(track_and_handle, on_response=track_assigned_id if name in JOINING_APIS else None)
 

@@ -10,8 +10,8 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from functools import partial
 from typing import TypeVar
 
-from pykbroker.api.context import Context, MaybeAwaitable
-from pykbroker.api.long_requests import Steps, run_cooperatively, run_inline
+from pykbroker.api.context import Context
+from pykbroker.api.long_requests import Steps, run_inline
 from pykbroker.core.controller.duplicate_names import distinct
 from pykbroker.errors import ApiError
 from pykbroker.partition_ids import TopicPartition
@@ -59,28 +59,6 @@ def build_rows(
         topic_rows.append((topic, rows))
         yield
     return topic_rows
-
-
-def respond_per_partition(
-    ctx: Context,
-    topics: Iterable[Topic],
-    partitions: Callable[[Topic], Iterable[RequestPartition]],
-    row: Callable[[Topic, RequestPartition], Row],
-    respond: Callable[[Rows[Topic, Row]], Response],
-) -> MaybeAwaitable[Response]:
-    """Return a handler's response with one entry per partition. `respond` builds it from the result of `build_rows`."""
-    return respond_in_steps(ctx, build_rows(topics, partitions, row), respond)
-
-
-def respond_in_steps(
-    ctx: Context, steps: Steps[T], respond: Callable[[T], Response]
-) -> MaybeAwaitable[Response]:
-    """Run the steps and build the response from their result. For a large request, other tasks run in between."""
-    return _respond_to_large(ctx, steps, respond) if ctx.is_large else respond(run_inline(steps))
-
-
-async def _respond_to_large(ctx: Context, steps: Steps[T], respond: Callable[[T], Response]) -> Response:
-    return await ctx.run_in_thread(respond, await run_cooperatively(ctx.broker.clock, steps))
 
 
 def error_rows(

@@ -13,8 +13,9 @@ from contextlib import suppress
 
 import trio
 
-from pykbroker.api.context import Context, Handler, MaybeAwaitable
-from pykbroker.api.long_requests import Steps, maybe_await, run_cooperatively
+from pykbroker.api.context import Context, Handler, HandlerResult
+from pykbroker.api.eager import eager
+from pykbroker.api.long_requests import Steps, run_cooperatively
 from pykbroker.api.recovering_logs import is_from_follower, partitions_of
 from pykbroker.server.partitions.partition import Partition
 from wire.schema import WireStruct
@@ -23,24 +24,21 @@ FLUSH_AWAITING_APIS = ("ListOffsets", "DeleteRecords")
 MAX_WAIT_S = 2.0  # After that, the handler uses the high watermark as it is.
 
 
-def handle_after_flushes(
-    handle: Handler, ctx: Context, request: WireStruct
-) -> MaybeAwaitable[WireStruct | None]:
+@eager
+async def handle_after_flushes(handle: Handler, ctx: Context, request: WireStruct) -> HandlerResult:
     """Call the handler once the records that its partitions have now are flushed, or the wait has ended."""
-    if ctx.broker.replicas.flusher.is_idle or is_from_follower(request):
-        return handle(ctx, request)
-    return wait_and_handle(handle, ctx, request)
+    if not ctx.broker.replicas.flusher.is_idle and not is_from_follower(request):
+        await ctx.run_in_task(wait_for_flushes, ctx, request)
+    return await handle(ctx, request)
 
 
-async def wait_and_handle(handle: Handler, ctx: Context, request: WireStruct) -> WireStruct | None:
+async def wait_for_flushes(ctx: Context, request: WireStruct) -> None:
     ends = await run_cooperatively(ctx.broker.clock, find_unflushed_ends(ctx, request))
     with trio.move_on_after(MAX_WAIT_S):
         for partition, end_offset in ends.items():
-            with suppress(
-                OSError
-            ):  # The records are not committed, and the partition has reported the error.
+            # After an error the records are not committed, and the partition has reported it.
+            with suppress(OSError):
                 await partition.wait_flushed(end_offset)
-    return await maybe_await(handle(ctx, request))
 
 
 def find_unflushed_ends(ctx: Context, request: WireStruct) -> Steps[dict[Partition, int]]:

@@ -18,8 +18,9 @@ from typing import Any
 
 import trio
 
-from pykbroker.api.context import Context, Handler, MaybeAwaitable
-from pykbroker.api.long_requests import Steps, maybe_await, run_cooperatively
+from pykbroker.api.context import Context, Handler, HandlerResult
+from pykbroker.api.eager import eager
+from pykbroker.api.long_requests import Steps, run_cooperatively
 from pykbroker.api.named_resources import indexes_of, topic_of, topics_of, with_field
 from pykbroker.errors import ApiError
 from pykbroker.partition_ids import TopicPartition
@@ -40,17 +41,22 @@ ADMIN_APIS = ("DeleteRecords", "DescribeProducers")
 BRIEF_WAIT_MS = 2_000
 
 
-def handle_after_recovery(
+@eager
+async def handle_after_recovery(
     handle: Handler, api_name: str, ctx: Context, request: WireStruct
-) -> MaybeAwaitable[WireStruct | None]:
+) -> HandlerResult:
     """Call the handler once the request's logs are recovered, or the wait has ended."""
+    if ctx.broker.replicas.logs.unopened and may_have_to_wait(ctx, request):
+        request = await ctx.run_in_task(wait_for_recovery, api_name, ctx, request)
+    return await handle(ctx, request)
+
+
+def may_have_to_wait(ctx: Context, request: WireStruct) -> bool:
+    if is_from_follower(request):
+        return False
     unopened = ctx.broker.replicas.logs.unopened
-    if not unopened or is_from_follower(request):
-        return handle(ctx, request)
-    # A large request is searched in steps instead.
-    if not ctx.is_large and not any(key in unopened for key in partitions_of(ctx, request)):
-        return handle(ctx, request)
-    return wait_and_handle(handle, api_name, ctx, request)
+    # A large request is searched in steps instead, by `open_logs`.
+    return ctx.is_large or any(key in unopened for key in partitions_of(ctx, request))
 
 
 def is_unopened(ctx: Context, topic: str | bytes, index: int) -> bool:
@@ -76,9 +82,8 @@ def partitions_of(ctx: Context, request: WireStruct) -> Iterator[TopicPartition]
             yield topic, index
 
 
-async def wait_and_handle(
-    handle: Handler, api_name: str, ctx: Context, request: WireStruct
-) -> WireStruct | None:
+async def wait_for_recovery(api_name: str, ctx: Context, request: WireStruct) -> WireStruct:
+    """Open the request's logs and wait for them. Return the request, with the rest of its timeout."""
     began = trio.current_time()
     timeout_field = TIMEOUT_FIELDS[api_name]
     timeout_ms = DEFAULT_TIMEOUT_MS if timeout_field is None else getattr(request, timeout_field)
@@ -95,7 +100,7 @@ async def wait_and_handle(
         if timeout_field is not None:  # The handler may wait only for the rest of the time.
             waited_ms = round((trio.current_time() - began) * 1000)
             request = with_field(request, timeout_field, max(0, timeout_ms - waited_ms))
-    return await maybe_await(handle(ctx, request))
+    return request
 
 
 def open_logs(ctx: Context, request: WireStruct, includes_earlier: bool) -> Steps[list[TopicPartition]]:

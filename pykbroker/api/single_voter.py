@@ -16,7 +16,7 @@ from wire.messages.unregister_broker import UnregisterBrokerRequest
 from wire.messages.unregister_controller import UnregisterControllerRequest
 
 
-def change_voters(ctx: Context, request: AddRaftVoterRequest | RemoveRaftVoterRequest) -> None:
+async def change_voters(ctx: Context, request: AddRaftVoterRequest | RemoveRaftVoterRequest) -> None:
     """Reject the change with the error of a static quorum."""
     cluster_id = ctx.broker.metadata.image.cluster_id
     if request.cluster_id not in (None, cluster_id):
@@ -26,13 +26,13 @@ def change_voters(ctx: Context, request: AddRaftVoterRequest | RemoveRaftVoterRe
     raise ApiError(ErrorCode.UNSUPPORTED_VERSION, "The voters cannot change because kraft.version is 0.")
 
 
-def unregister_broker(ctx: Context, request: UnregisterBrokerRequest) -> None:
+async def unregister_broker(ctx: Context, request: UnregisterBrokerRequest) -> None:
     if request.broker_id == ctx.broker.id:
         raise ApiError(ErrorCode.INVALID_REQUEST, "The only broker of the cluster cannot be unregistered.")
     raise ApiError(ErrorCode.BROKER_ID_NOT_REGISTERED, f"Broker {request.broker_id} is not registered.")
 
 
-def unregister_controller(ctx: Context, request: UnregisterControllerRequest) -> None:
+async def unregister_controller(ctx: Context, request: UnregisterControllerRequest) -> None:
     if request.controller_id == ctx.broker.id:
         raise ApiError(ErrorCode.INVALID_REQUEST, "The active controller cannot be unregistered.")
     raise ApiError(

@@ -388,7 +388,7 @@ def wrap_handler(races: RaceInjector, bound: BoundApi) -> Hooks:
         return Hooks()
 
     async def call_api(call: Call, request: Any) -> Any:
-        return await call_handler(bound, call.ctx, request, handle)
+        return await call_handler(handle, call.ctx, request)
 
     call_next: CallNext = call_api
     for rule in reversed(rules):
@@ -397,7 +397,7 @@ def wrap_handler(races: RaceInjector, bound: BoundApi) -> Hooks:
     def handle_with_races(ctx: Context, request: Any) -> Any:
         if ctx.client_id == OBSERVER_CLIENT_ID or is_broker_client(ctx.client_id):
             return handle(ctx, request)
-        return call_next(Call(races, bound, ctx), request)
+        return ctx.run_in_task(call_next, Call(races, bound, ctx), request)
 
     return Hooks(
         handle_with_races, diverts=lambda _: races.pending.has_changes or bool(races.ending_transactions())

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import inspect
 import pkgutil
 
 import pytest
@@ -19,7 +20,7 @@ APIS = own_apis(has_quorum=True)
 def test_every_api_has_a_message_and_a_handler(api: Api) -> None:
     request, response = api.messages()
     assert request.key == response.key == api.key
-    assert callable(api.handler()[0])
+    assert inspect.iscoroutinefunction(api.handler()[0])
     for version in range(api.lowest, api.highest + 1):
         request.parser(version)
         response.builder(version)

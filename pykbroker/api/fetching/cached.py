@@ -11,7 +11,7 @@ that are not in the page cache, or more than fit into memory. ACLs and topic IDs
 
 from __future__ import annotations
 
-from collections.abc import Callable, Coroutine, Generator, Sequence
+from collections.abc import Callable, Coroutine, Sequence
 from itertools import compress, count
 from operator import itemgetter, not_
 from typing import Any
@@ -20,8 +20,8 @@ import trio
 
 from pykbroker.api.bound_apis import BoundApi, Cache, Encoded, ResponseBody
 from pykbroker.api.context import Context
-from pykbroker.api.fetching.delayed import WaitingFetch, must_respond, read_rest_and_respond
-from pykbroker.api.fetching.reading import FetchPass, Findings
+from pykbroker.api.fetching.delayed import DelayedFetch, WaitingFetch, must_respond, read_and_respond
+from pykbroker.api.fetching.reading import Findings
 from pykbroker.api.fetching.request import FIRST_WITH_TOPIC_IDS, FIRST_WITH_ZSTD, Fetch
 from pykbroker.api.fetching.responses import response_of, topic_of
 from pykbroker.api.fetching.rows import read_authorizer, read_partition, row_of
@@ -35,7 +35,7 @@ from pykbroker.server.net.response_queue import SEND_ABOVE
 from pykbroker.server.partitions.fetch_cache import Row, TableKey
 from pykbroker.server.partitions.partition import Partition
 from pykbroker.server.partitions.roles import Role
-from pykbroker.server.partitions.waiters import FetchWaiter
+from pykbroker.server.partitions.waiters import RequestWaiter
 from pykbroker.server.peers.log_requests import DEBUGGING_REPLICA_ID
 from wire.encoded_elements import element_of, with_encoded
 from wire.errors import ErrorCode, WireError
@@ -244,7 +244,7 @@ class CachedFetch(WaitingFetch[ResponseBody]):
         isolation = self.fetch.isolation
         waiter = self.ctx.fetch_waiter
         if waiter is None or not waiter.reuse(self.partitions, self.missing_bytes, isolation, on_resume):
-            waiter = FetchWaiter(
+            waiter = RequestWaiter(
                 self.partitions,
                 self.missing_bytes,
                 self.ctx.broker.fetches.wakeup_queue,
@@ -261,10 +261,10 @@ class CachedFetch(WaitingFetch[ResponseBody]):
         else:
             self.waiter.suspend()
 
-    def __await__(self) -> Generator[object, None, ResponseBody]:
+    async def wait(self) -> ResponseBody:
         """Read again first, because other connections have run since `read` if a task waits for this."""
         self.watch(None)
-        return self.complete_in_task(self.try_complete()).__await__()
+        return await self.complete_in_task(self.try_complete())
 
     def try_complete(self) -> ResponseBody | Coroutine[object, None, FetchResponse]:
         try:
@@ -293,4 +293,5 @@ class CachedFetch(WaitingFetch[ResponseBody]):
         fetch = Fetch(self.ctx, request)
         fetch.max_wait_ms = round(wait_s * 1000)
         fetch.open_session(requested)
-        return await read_rest_and_respond(FetchPass(fetch, skips_cold=True))
+        result = await read_and_respond(fetch)
+        return await result.wait() if isinstance(result, DelayedFetch) else result

@@ -7,14 +7,13 @@ from typing import Any, TypeVar
 
 import trio
 
-from pykbroker.api.context import MaybeAwaitable
 from pykbroker.api.delayed_operations import DelayedOperation
+from pykbroker.api.eager import eager, start
 from pykbroker.api.fetching.reading import FetchPass, Findings
 from pykbroker.api.fetching.request import Fetch
 from pykbroker.api.fetching.responses import respond
-from pykbroker.api.long_requests import maybe_await
 from pykbroker.server.partitions.cold_reads import LOAD_ROUNDS
-from pykbroker.server.partitions.waiters import FetchWaiter
+from pykbroker.server.partitions.waiters import RequestWaiter
 from wire.messages.fetch import FetchResponse
 
 T = TypeVar("T")
@@ -52,24 +51,24 @@ def must_respond(fetch: Fetch, found: Findings, waiting: WaitingFetch[Any] | Non
     )
 
 
-def respond_or_wait(first_pass: FetchPass) -> MaybeAwaitable[FetchResponse]:
-    if must_respond(first_pass.fetch, first_pass):
-        return respond(first_pass)
-    return DelayedFetch(first_pass)
+@eager
+async def read_and_respond(fetch: Fetch) -> FetchResponse | DelayedFetch:
+    """Read a fetch for the first time, and respond or delay it. A pass that skips cold data is repeated after the load."""
+    ctx = fetch.ctx
+    fetch_pass = FetchPass(fetch, skips_cold=True)
+    await fetch_pass.read_all()
 
-
-async def read_rest_and_respond(fetch_pass: FetchPass) -> FetchResponse:
-    """Complete the first pass of a fetch, and respond or wait. A pass that skips cold data is repeated after the load."""
-    fetch = fetch_pass.fetch
-    await fetch_pass.read_rest()
     rounds_left = LOAD_ROUNDS
     while fetch_pass.cold:
         fetch_pass.responses.clear()  # They would keep memory and files during the wait.
-        is_loaded = await fetch.ctx.broker.replicas.options.cold_data.load(fetch_pass.cold)
+        is_loaded = await ctx.run_in_task(ctx.broker.replicas.options.cold_data.load, fetch_pass.cold)
         rounds_left -= 1
         fetch_pass = FetchPass(fetch, skips_cold=is_loaded and rounds_left > 0)
-        await fetch_pass.read_rest()
-    return await maybe_await(respond_or_wait(fetch_pass))
+        await fetch_pass.read_all()
+
+    if must_respond(fetch, fetch_pass):
+        return await respond(fetch_pass)
+    return DelayedFetch(fetch_pass)
 
 
 class WaitingFetch(DelayedOperation[T]):
@@ -100,7 +99,7 @@ class DelayedFetch(WaitingFetch[FetchResponse]):
         self.start_timer()
         self._last_deadline = self.deadline
         wakeup_queue = self.fetch.ctx.broker.fetches.wakeup_queue
-        self.waiter = FetchWaiter((), 1, wakeup_queue, self.fetch.isolation, on_resume)
+        self.waiter = RequestWaiter((), 1, wakeup_queue, self.fetch.isolation, on_resume)
         self._wait_again(fetch_pass)
         self.watch_connection()
 
@@ -128,18 +127,14 @@ class DelayedFetch(WaitingFetch[FetchResponse]):
             self.waiter.wake()
 
     def try_complete(self) -> FetchResponse | Coroutine[object, None, FetchResponse | None] | None:
-        fetch_pass = FetchPass(self.fetch)
-        if not fetch_pass.read_inline():
-            return self._try_in_task(fetch_pass)
-        if must_respond(self.fetch, fetch_pass, self):
-            return respond(fetch_pass)
-        self._wait_again(fetch_pass)
-        return None
+        return start(self.fetch.ctx, self._read_again())
 
-    async def _try_in_task(self, fetch_pass: FetchPass) -> FetchResponse | None:
-        await fetch_pass.read_rest()
-        if must_respond(self.fetch, fetch_pass, self):
-            self.waiter.close()  # The next woken fetch must not wait for a worker thread.
-            return await maybe_await(respond(fetch_pass))
-        self._wait_again(fetch_pass)
-        return None
+    @eager
+    async def _read_again(self) -> FetchResponse | None:
+        fetch_pass = FetchPass(self.fetch)
+        await fetch_pass.read_all()
+        if not must_respond(self.fetch, fetch_pass, self):
+            self._wait_again(fetch_pass)
+            return None
+        self.waiter.close()  # The next woken fetch must not wait for a worker thread.
+        return await respond(fetch_pass)

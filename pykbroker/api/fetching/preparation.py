@@ -7,36 +7,29 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from pykbroker.api.eager import eager
 from pykbroker.api.fetching.request import Fetch, has_valid_broker_epoch
 from pykbroker.api.fetching.rows import find_partition, read_authorizer
 from pykbroker.api.partitions import PARTITION_ERRORS
 from pykbroker.core.fetch_sessions import SessionPartition
 from pykbroker.log.state.epochs import NO_EPOCH
-from pykbroker.machine.time_slice import TimeSlice
 from pykbroker.server.partitions.follower_tracking import record_follower_fetch
 from pykbroker.server.partitions.idle_partitions import IdlePartitions
 
 PREPARED_PER_STEP = 200
 
 
-def prepare_inline(fetch: Fetch) -> Sequence[SessionPartition]:
-    """Prepare the first active partitions, and return those that are left for `prepare_rest`."""
-    if fetch.plan.session is None and not fetch.is_follower:
-        return ()
+@eager
+async def prepare_partitions(fetch: Fetch) -> None:
     fetch.update_idle_partitions()
     partitions = fetch.plan.active_partitions()
-    prepare(fetch, partitions[:PREPARED_PER_STEP])
-    return partitions[PREPARED_PER_STEP:]
-
-
-async def prepare_rest(fetch: Fetch, partitions: Sequence[SessionPartition]) -> None:
-    turns = TimeSlice(fetch.ctx.broker.clock)
-    for at in range(0, len(partitions), PREPARED_PER_STEP):
-        await turns.yield_if_due()
-        has_restarted = fetch.is_follower and not has_valid_broker_epoch(fetch.ctx, fetch.request)
-        if has_restarted or fetch.plan.is_superseded:
-            return
-        prepare(fetch, partitions[at : at + PREPARED_PER_STEP])
+    for start in range(0, len(partitions), PREPARED_PER_STEP):
+        if start:
+            await fetch.ctx.yield_if_due()
+            has_restarted = fetch.is_follower and not has_valid_broker_epoch(fetch.ctx, fetch.request)
+            if has_restarted or fetch.plan.is_superseded:
+                return
+        prepare(fetch, partitions[start : start + PREPARED_PER_STEP])
 
 
 def prepare(fetch: Fetch, partitions: Sequence[SessionPartition]) -> None:

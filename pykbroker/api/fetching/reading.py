@@ -10,6 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
+from pykbroker.api.eager import eager
 from pykbroker.api.fetching.message_sets import MAX_CONVERTED_BYTES, read_message_set
 from pykbroker.api.fetching.request import FIRST_WITH_BATCHES, Fetch
 from pykbroker.api.fetching.rows import (
@@ -29,7 +30,6 @@ from pykbroker.api.stranded_clients import is_cut_off
 from pykbroker.core.fetch_sessions import PartitionResponses, SessionPartition
 from pykbroker.errors import ApiError
 from pykbroker.log.segments.cold_data import IndexLoad
-from pykbroker.machine.time_slice import TimeSlice
 from pykbroker.server.partitions.cold_reads import ColdRead, cold_reads
 from pykbroker.server.partitions.partition import Partition
 from pykbroker.server.partitions.partition_reads import PartitionRead, available_bytes
@@ -92,7 +92,6 @@ class FetchPass(Findings):
             self.activations = idle.activations
         self.has_partitions = self.idle_count > 0
         self._partitions = fetch.plan.active_partitions()
-        self._position = 0
 
     def readable_partitions(self) -> Iterator[Partition]:
         """Yield the partitions that were read without an error, and the idle ones."""
@@ -101,27 +100,21 @@ class FetchPass(Findings):
         if idle is not None:
             yield from (each.partition for each in idle.partitions.values())
 
-    def read_inline(self) -> bool:
-        """Read as many partitions as may be read without a task. Return whether the pass is complete."""
-        if self._partitions and not self._converts:
-            self._read_step()
-        return self._position >= len(self._partitions) and not self.cold
+    @eager
+    async def read_all(self) -> None:
+        """Read the partitions in steps, between which other tasks can run."""
+        ctx = self.fetch.ctx
+        partitions = self._partitions
+        if self._converts:
+            for requested in partitions:
+                await ctx.yield_if_due()
+                await ctx.run_in_task(self._read_for_old_consumer, requested)
+            return
 
-    async def read_rest(self) -> None:
-        """Continue at the first unread partition, letting other tasks run after each time slice."""
-        turns = TimeSlice(self.fetch.ctx.broker.clock)
-        while self._position < len(self._partitions):
-            await turns.yield_if_due()
-            if self._converts:
-                await self._read_for_old_consumer(self._partitions[self._position])
-                self._position += 1
-            else:
-                self._read_step()
-
-    def _read_step(self) -> None:
-        end = self._position + PARTITIONS_PER_STEP
-        self.read_partitions(self._partitions[self._position : end])
-        self._position = end
+        for start in range(0, len(partitions), PARTITIONS_PER_STEP):
+            if start:
+                await ctx.yield_if_due()
+            self.read_partitions(partitions[start : start + PARTITIONS_PER_STEP])
 
     def read_partitions(self, partitions: Sequence[SessionPartition]) -> None:
         fetch = self.fetch

@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Coroutine
-
 from pykbroker.api.context import Context
+from pykbroker.api.eager import eager
 from pykbroker.api.fetching.reading import FetchPass
 from pykbroker.api.fetching.request import FIRST_WITH_CURRENT_LEADER, FIRST_WITH_TOPIC_IDS
 from pykbroker.api.fetching.rows import error_row
@@ -21,11 +20,14 @@ new_topic = FetchableTopicResponse.cls
 new_response = FetchResponse.cls
 
 
-def respond(fetch_pass: FetchPass) -> FetchResponse | Coroutine[object, None, FetchResponse]:
+@eager
+async def respond(fetch_pass: FetchPass) -> FetchResponse:
     ctx = fetch_pass.fetch.ctx
     error, session_id, responses = finish_session(fetch_pass)
     if len(responses) > MAX_INLINE_PARTITIONS:
-        return ctx.run_in_thread(build_response, ctx, fetch_pass.has_error, error, session_id, responses)
+        return await ctx.run_in_thread(
+            build_response, ctx, fetch_pass.has_error, error, session_id, responses
+        )
     return build_response(ctx, fetch_pass.has_error, error, session_id, responses)
 
 

@@ -5,11 +5,9 @@ Versions: v3 is flexible.
 
 from __future__ import annotations
 
-from functools import partial
-
-from pykbroker.api.context import Context, MaybeAwaitable
+from pykbroker.api.context import Context
+from pykbroker.api.eager import eager
 from pykbroker.api.error_codes import client_code
-from pykbroker.api.long_requests import maybe_await
 from pykbroker.core.cluster.topics import OFFSETS_TOPIC
 from pykbroker.core.coordinator_machine import Producer
 from pykbroker.core.transactions.commands import AddPartitions
@@ -18,34 +16,18 @@ from wire.errors import ErrorCode
 from wire.messages.add_offsets_to_txn import AddOffsetsToTxnRequest, AddOffsetsToTxnResponse
 
 
-def handle(ctx: Context, request: AddOffsetsToTxnRequest) -> MaybeAwaitable[AddOffsetsToTxnResponse]:
+@eager
+async def handle(ctx: Context, request: AddOffsetsToTxnRequest) -> AddOffsetsToTxnResponse:
     if not request.transactional_id:
         return AddOffsetsToTxnResponse(error_code=ErrorCode.INVALID_REQUEST)
     if ctx.broker.groups.partition_for(request.group_id) < 0:
-        return create_offsets_topic_and_add(ctx, request)
-    return add_offsets_partition(ctx, request)
+        await ctx.run_in_task(ctx.broker.controller.topic_auto_creation.ensure_coordinators, OFFSETS_TOPIC)
 
-
-async def create_offsets_topic_and_add(
-    ctx: Context, request: AddOffsetsToTxnRequest
-) -> AddOffsetsToTxnResponse:
-    await ctx.broker.controller.topic_auto_creation.ensure_coordinators(OFFSETS_TOPIC)
-    return await maybe_await(add_offsets_partition(ctx, request))
-
-
-def add_offsets_partition(
-    ctx: Context, request: AddOffsetsToTxnRequest
-) -> MaybeAwaitable[AddOffsetsToTxnResponse]:
     partition = OFFSETS_TOPIC, ctx.broker.groups.partition_for(request.group_id)
     producer = Producer(request.producer_id, request.producer_epoch)
     command = AddPartitions(request.transactional_id, producer, frozenset((partition,)))
-    return ctx.call_coordinator(
-        ctx.broker.transactions, request.transactional_id, command, partial(build_response, ctx.version)
-    )
-
-
-def build_response(version: int, code: ErrorCode) -> AddOffsetsToTxnResponse:
-    return AddOffsetsToTxnResponse(error_code=client_code("AddOffsetsToTxn", version, code))
+    code = await ctx.call_coordinator(ctx.broker.transactions, request.transactional_id, command)
+    return AddOffsetsToTxnResponse(error_code=client_code("AddOffsetsToTxn", ctx.version, code))
 
 
 def error_response(

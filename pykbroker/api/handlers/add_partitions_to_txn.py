@@ -13,7 +13,8 @@ from collections.abc import Iterable, Sequence
 from functools import partial
 from typing import TypeVar
 
-from pykbroker.api.context import Context, MaybeAwaitable
+from pykbroker.api.context import Context
+from pykbroker.api.eager import eager
 from pykbroker.api.error_codes import client_code
 from pykbroker.api.transactions import map_concurrently, topic_partitions, unknown_partitions
 from pykbroker.core.cluster.topics import is_internal
@@ -40,28 +41,15 @@ Result = TypeVar("Result")
 Codes = dict[TopicPartition, ErrorCode]
 
 
-def handle(ctx: Context, request: AddPartitionsToTxnRequest) -> MaybeAwaitable[AddPartitionsToTxnResponse]:
+@eager
+async def handle(ctx: Context, request: AddPartitionsToTxnRequest) -> AddPartitionsToTxnResponse:
     if ctx.version >= FIRST_BATCHED:
-        return handle_batched(ctx, request.transactions)
-    if ctx.is_large:
-        return handle_large(ctx, request)
-    command, codes = to_command(ctx, request)
+        return await ctx.run_in_task(handle_batched, ctx, request.transactions)
+    command, codes = await ctx.maybe_offload(to_command, ctx, request)
     if codes:
-        return build_response(ctx.version, request, codes)
-    return ctx.call_coordinator(
-        ctx.broker.transactions,
-        command.transactional_id,
-        command,
-        partial(build_response, ctx.version, request),
-    )
-
-
-async def handle_large(ctx: Context, request: AddPartitionsToTxnRequest) -> AddPartitionsToTxnResponse:
-    command, codes = await ctx.run_in_thread(to_command, ctx, request)
-    if codes:
-        return await ctx.run_in_thread(build_response, ctx.version, request, codes)
-    code = await ctx.broker.transactions.submit(command.transactional_id, command)
-    return await ctx.run_in_thread(build_response, ctx.version, request, code)
+        return await ctx.maybe_offload(build_response, ctx.version, request, codes)
+    code = await ctx.call_coordinator(ctx.broker.transactions, command.transactional_id, command)
+    return await ctx.maybe_offload(build_response, ctx.version, request, code)
 
 
 def to_command(ctx: Context, request: AddPartitionsToTxnRequest) -> tuple[AddPartitions, Codes]:

@@ -10,9 +10,9 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from pykbroker.api.context import Context, MaybeAwaitable
+from pykbroker.api.context import Context
+from pykbroker.api.eager import eager
 from pykbroker.api.long_requests import Steps, run_inline
-from pykbroker.api.partitions import respond_in_steps
 from pykbroker.errors import ApiError
 from wire.errors import ErrorCode
 from wire.messages.alter_replica_log_dirs import (
@@ -26,7 +26,8 @@ Rows = dict[str, list[AlterReplicaLogDirPartitionResult]]
 """The partition results by topic name."""
 
 
-def handle(ctx: Context, request: AlterReplicaLogDirsRequest) -> MaybeAwaitable[AlterReplicaLogDirsResponse]:
+@eager
+async def handle(ctx: Context, request: AlterReplicaLogDirsRequest) -> AlterReplicaLogDirsResponse:
     def start_move(topic: str, index: int, path: str) -> ErrorCode:
         try:
             ctx.broker.upkeep.moves.request_move(topic, index, path)
@@ -34,7 +35,8 @@ def handle(ctx: Context, request: AlterReplicaLogDirsRequest) -> MaybeAwaitable[
             return error.code
         return ErrorCode.NONE
 
-    return respond_in_steps(ctx, build_rows(request, start_move), build_response)
+    rows = await ctx.run_steps(build_rows(request, start_move))
+    return await ctx.maybe_offload(build_response, rows)
 
 
 def error_response(

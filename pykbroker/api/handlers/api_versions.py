@@ -17,6 +17,7 @@ from collections.abc import Mapping
 from functools import cache
 
 from pykbroker.api.context import Context
+from pykbroker.api.eager import eager
 from pykbroker.api.served_versions import own_apis
 from pykbroker.core.cluster.features import MAX_LEVELS, MIN_LEVEL
 from wire.api_keys import GET_TELEMETRY_SUBSCRIPTIONS, PUSH_TELEMETRY
@@ -38,7 +39,8 @@ MAX_SOFTWARE_NAME_LENGTH = 100  # the client software's name and version are tru
 TELEMETRY_APIS = GET_TELEMETRY_SUBSCRIPTIONS, PUSH_TELEMETRY
 
 
-def handle(ctx: Context, request: ApiVersionsRequest) -> ApiVersionsResponse:
+@eager
+async def handle(ctx: Context, request: ApiVersionsRequest) -> ApiVersionsResponse:
     """Return the supported versions. An error response has no versions and leaves the connection open."""
     if error := validate(ctx, request):
         return ApiVersionsResponse(error_code=error)

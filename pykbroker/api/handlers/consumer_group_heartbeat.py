@@ -8,10 +8,10 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from pykbroker.api.context import Context, MaybeAwaitable
+from pykbroker.api.context import Context
+from pykbroker.api.eager import eager
 from pykbroker.api.group_heartbeats import has_many_topics, heartbeat_response
 from pykbroker.api.group_protocols import check_consumer_protocol
-from pykbroker.api.long_requests import maybe_await
 from pykbroker.api.operations import AclOperation
 from pykbroker.core.groups.commands import GroupHeartbeatResult
 from pykbroker.core.groups.consumer.commands import ConsumerHeartbeat
@@ -31,38 +31,13 @@ from wire.messages.consumer_group_heartbeat import (
 FIRST_WITH_CLIENT_MEMBER_ID = 1
 
 
-def handle(
-    ctx: Context, request: ConsumerGroupHeartbeatRequest
-) -> MaybeAwaitable[ConsumerGroupHeartbeatResponse]:
+@eager
+async def handle(ctx: Context, request: ConsumerGroupHeartbeatRequest) -> ConsumerGroupHeartbeatResponse:
     check_consumer_protocol(ctx)
-    if ctx.is_large or request.subscribed_topic_regex:
-        return handle_slowly(ctx, request)
-    return submit(ctx, request, owned_partitions(request.topic_partitions))
-
-
-async def check_pattern(ctx: Context, expression: str) -> None:
-    """Raise INVALID_REGULAR_EXPRESSION unless the subscription pattern is valid."""
-    try:
-        await validate_pattern(TimeSlice(ctx.broker.clock), expression)
-    except ValueError as error:
-        message = f"The regular expression {expression!r:.200} is invalid or unsupported: {error}"
-        # librdkafka shows only the error code.
-        ctx.warn_about_client(ctx.connection, f"rejected the subscription of {ctx.connection.peer}", message)
-        raise ApiError(ErrorCode.INVALID_REGULAR_EXPRESSION, message) from error
-
-
-async def handle_slowly(
-    ctx: Context, request: ConsumerGroupHeartbeatRequest
-) -> ConsumerGroupHeartbeatResponse:
     if request.subscribed_topic_regex:
-        await check_pattern(ctx, request.subscribed_topic_regex)
+        await ctx.run_in_task(check_pattern, ctx, request.subscribed_topic_regex)
     owned = await ctx.maybe_offload(owned_partitions, request.topic_partitions)
-    return await maybe_await(submit(ctx, request, owned))
 
-
-def submit(
-    ctx: Context, request: ConsumerGroupHeartbeatRequest, owned: dict[bytes, frozenset[int]] | None
-) -> MaybeAwaitable[ConsumerGroupHeartbeatResponse]:
     needs_id = (
         ctx.version < FIRST_WITH_CLIENT_MEMBER_ID and not request.member_id and not request.member_epoch
     )
@@ -82,7 +57,19 @@ def submit(
         fresh_id=format_uuid(random_uuid(ctx.broker.clock)) if needs_id else "",
         can_describe=ctx.topic_authorizer(AclOperation.DESCRIBE),
     )
-    return ctx.call_coordinator(ctx.broker.groups, request.group_id, command, build_response, has_many_topics)
+    result = await ctx.call_coordinator(ctx.broker.groups, request.group_id, command)
+    return await ctx.maybe_offload(build_response, result, is_large=has_many_topics(result))
+
+
+async def check_pattern(ctx: Context, expression: str) -> None:
+    """Raise INVALID_REGULAR_EXPRESSION unless the subscription pattern is valid."""
+    try:
+        await validate_pattern(TimeSlice(ctx.broker.clock), expression)
+    except ValueError as error:
+        message = f"The regular expression {expression!r:.200} is invalid or unsupported: {error}"
+        # librdkafka shows only the error code.
+        ctx.warn_about_client(ctx.connection, f"rejected the subscription of {ctx.connection.peer}", message)
+        raise ApiError(ErrorCode.INVALID_REGULAR_EXPRESSION, message) from error
 
 
 def owned_partitions(rows: Sequence[TopicPartitions] | None) -> dict[bytes, frozenset[int]] | None:

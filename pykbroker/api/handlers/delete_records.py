@@ -15,9 +15,15 @@ from functools import partial
 
 import trio
 
-from pykbroker.api.context import Context, MaybeAwaitable
-from pykbroker.api.long_requests import maybe_await
-from pykbroker.api.partitions import PARTITION_ERRORS, Rows, error_code_of, error_rows, respond_per_partition
+from pykbroker.api.context import Context
+from pykbroker.api.eager import eager
+from pykbroker.api.partitions import (
+    PARTITION_ERRORS,
+    Rows,
+    build_rows,
+    error_code_of,
+    error_rows,
+)
 from pykbroker.core.cluster.topics import is_internal
 from pykbroker.errors import ApiError
 from pykbroker.server.partitions.partition import Partition
@@ -39,27 +45,21 @@ PendingDeletions = list[tuple[DeleteRecordsPartitionResult, Partition, int]]
 """The result, the partition and the new log start offset of each partition whose records were deleted."""
 
 
-def handle(ctx: Context, request: DeleteRecordsRequest) -> MaybeAwaitable[DeleteRecordsResponse]:
+@eager
+async def handle(ctx: Context, request: DeleteRecordsRequest) -> DeleteRecordsResponse:
     pending: PendingDeletions = []
-    response = respond_per_partition(
-        ctx,
-        request.topics,
-        lambda topic: topic.partitions,
-        partial(delete_on_leader, ctx, pending),
-        build_response,
+    steps = build_rows(
+        request.topics, lambda topic: topic.partitions, partial(delete_on_leader, ctx, pending)
     )
-    return wait_until_durable(ctx, request, response, pending) if pending or ctx.is_large else response
+    rows = await ctx.run_steps(steps)
+    if pending:
+        await ctx.run_in_task(wait_until_durable, ctx, request.timeout_ms, pending)
+    return await ctx.maybe_offload(build_response, rows)
 
 
-async def wait_until_durable(
-    ctx: Context,
-    request: DeleteRecordsRequest,
-    local_response: MaybeAwaitable[DeleteRecordsResponse],
-    pending: PendingDeletions,
-) -> DeleteRecordsResponse:
+async def wait_until_durable(ctx: Context, timeout_ms: int, pending: PendingDeletions) -> None:
     """Wait until no crash can bring the records back, and fill in the low watermarks."""
-    response = await maybe_await(local_response)
-    deadline = trio.current_time() + max(request.timeout_ms, 0) / 1000
+    deadline = trio.current_time() + max(timeout_ms, 0) / 1000
     for row, partition, offset in pending:
         try:
             await sync_log_start(ctx, partition, offset, deadline)
@@ -78,7 +78,6 @@ async def wait_until_durable(
                 row.error_code = 0
             except PARTITION_ERRORS as error:
                 row.error_code = int(error_code_of(error))
-    return response
 
 
 async def sync_log_start(ctx: Context, partition: Partition, offset: int, deadline: float) -> None:

@@ -6,7 +6,8 @@ Versions: v0 matches only literal patterns (KIP-290).
 from __future__ import annotations
 
 from pykbroker.api.acl_filters import MAX_INLINE_ACLS, require_authorizer, to_acl_filter
-from pykbroker.api.context import Context, MaybeAwaitable
+from pykbroker.api.context import Context
+from pykbroker.api.eager import eager
 from pykbroker.core.security.acls import AclFilter
 from pykbroker.server.security.authorizer import Authorizer
 from wire.messages.describe_acls import (
@@ -17,12 +18,12 @@ from wire.messages.describe_acls import (
 )
 
 
-def handle(ctx: Context, request: DescribeAclsRequest) -> MaybeAwaitable[DescribeAclsResponse]:
+@eager
+async def handle(ctx: Context, request: DescribeAclsRequest) -> DescribeAclsResponse:
     acl_filter = to_acl_filter(request)
     authorizer = require_authorizer(ctx)
-    if len(authorizer.acls) > MAX_INLINE_ACLS:
-        return ctx.run_in_thread(build_response, authorizer, acl_filter)
-    return build_response(authorizer, acl_filter)
+    is_large = len(authorizer.acls) > MAX_INLINE_ACLS
+    return await ctx.maybe_offload(build_response, authorizer, acl_filter, is_large=is_large)
 
 
 def build_response(authorizer: Authorizer, acl_filter: AclFilter) -> DescribeAclsResponse:

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from pykbroker.api.context import Context, MaybeAwaitable
+from pykbroker.api.context import Context
+from pykbroker.api.eager import eager
 from pykbroker.api.quota_order import ordered
 from pykbroker.config.behavior import Behavior
 from pykbroker.core.security.quota_entities import FilterComponent, check_filter, matching_entities
@@ -20,14 +21,12 @@ from wire.messages.describe_client_quotas import (
 MAX_INLINE_ENTITIES = 100  # more are searched in a worker thread
 
 
-def handle(
-    ctx: Context, request: DescribeClientQuotasRequest
-) -> MaybeAwaitable[DescribeClientQuotasResponse]:
+@eager
+async def handle(ctx: Context, request: DescribeClientQuotasRequest) -> DescribeClientQuotasResponse:
     configs = ctx.broker.metadata.image.configs
     behavior = ctx.broker.config.behavior
-    if ctx.is_large or len(configs) > MAX_INLINE_ENTITIES:
-        return ctx.run_in_thread(describe, configs, request, behavior)
-    return describe(configs, request, behavior)
+    is_large = len(configs) > MAX_INLINE_ENTITIES
+    return await ctx.maybe_offload(describe, configs, request, behavior, is_large=is_large)
 
 
 def describe(

@@ -8,7 +8,8 @@ Versions: v1 adds endpoint_type, of which only brokers are supported (KIP-919). 
 
 from __future__ import annotations
 
-from pykbroker.api.context import Context, MaybeAwaitable
+from pykbroker.api.context import Context
+from pykbroker.api.eager import eager
 from pykbroker.api.operations import CLUSTER_OPERATIONS
 from pykbroker.errors import ApiError
 from wire.errors import ErrorCode
@@ -22,7 +23,8 @@ BROKERS = 1
 CONTROLLERS = 2
 
 
-def handle(ctx: Context, request: DescribeClusterRequest) -> MaybeAwaitable[DescribeClusterResponse]:
+@eager
+async def handle(ctx: Context, request: DescribeClusterRequest) -> DescribeClusterResponse:
     if request.endpoint_type != BROKERS:
         raise _wrong_endpoint(ctx.version, request.endpoint_type)
     image = ctx.broker.metadata.image

@@ -13,7 +13,8 @@ from __future__ import annotations
 
 from collections.abc import Hashable, Iterable, Sequence
 
-from pykbroker.api.context import Context, MaybeAwaitable
+from pykbroker.api.context import Context
+from pykbroker.api.eager import eager
 from pykbroker.config.client_metrics import describe_client_metrics
 from pykbroker.config.config_entry import ConfigEntry
 from pykbroker.config.group import describe_group
@@ -38,11 +39,11 @@ DYNAMIC_BROKER_LOGGER = 6  # ConfigSource
 DEFAULT_CONFIG = 5
 
 
-def handle(ctx: Context, request: DescribeConfigsRequest) -> MaybeAwaitable[DescribeConfigsResponse]:
+@eager
+async def handle(ctx: Context, request: DescribeConfigsRequest) -> DescribeConfigsResponse:
     """Describe a single resource inline and several in a worker thread, because a broker's configs take milliseconds."""
-    if len(request.resources) > 1 or ctx.is_large:
-        return ctx.run_in_thread(describe, ctx, request)
-    return describe(ctx, request)
+    is_large = len(request.resources) > 1
+    return await ctx.maybe_offload(describe, ctx, request, is_large=is_large)
 
 
 def describe(ctx: Context, request: DescribeConfigsRequest) -> DescribeConfigsResponse:

@@ -8,8 +8,9 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from pykbroker.api.context import Context, MaybeAwaitable
+from pykbroker.api.context import Context
 from pykbroker.api.delegation_tokens import check_token_requests_allowed, require_token_manager
+from pykbroker.api.eager import eager
 from pykbroker.api.operations import AclOperation, ResourceType
 from pykbroker.core.security.principals import Principal
 from pykbroker.core.security.tokens import DelegationToken
@@ -25,15 +26,13 @@ from wire.messages.describe_delegation_token import (
 MAX_INLINE_TOKENS = 100  # more are searched in a worker thread
 
 
-def handle(
-    ctx: Context, request: DescribeDelegationTokenRequest
-) -> MaybeAwaitable[DescribeDelegationTokenResponse]:
+@eager
+async def handle(ctx: Context, request: DescribeDelegationTokenRequest) -> DescribeDelegationTokenResponse:
     check_token_requests_allowed(ctx)
     manager = require_token_manager(ctx)
     tokens = list(manager)
-    if ctx.is_large or len(tokens) > MAX_INLINE_TOKENS:
-        return ctx.run_in_thread(describe, ctx, manager, tokens, request)
-    return describe(ctx, manager, tokens, request)
+    is_large = len(tokens) > MAX_INLINE_TOKENS
+    return await ctx.maybe_offload(describe, ctx, manager, tokens, request, is_large=is_large)
 
 
 def describe(

@@ -8,7 +8,8 @@ Kafka counterpart: DescribeTopicPartitionsRequestHandler.
 
 from __future__ import annotations
 
-from pykbroker.api.context import Context, MaybeAwaitable
+from pykbroker.api.context import Context
+from pykbroker.api.eager import eager
 from pykbroker.api.operations import TOPIC_OPERATIONS, AclOperation, ResourceType
 from pykbroker.core.cluster.image import NO_LEADER, ClusterImage, PartitionImage, TopicImage
 from pykbroker.core.cluster.topics import invalid_topic_name, is_internal
@@ -25,13 +26,11 @@ from wire.messages.describe_topic_partitions import (
 MAX_INLINE_TOPICS = 100  # more are described in a worker thread
 
 
-def handle(
-    ctx: Context, request: DescribeTopicPartitionsRequest
-) -> MaybeAwaitable[DescribeTopicPartitionsResponse]:
+@eager
+async def handle(ctx: Context, request: DescribeTopicPartitionsRequest) -> DescribeTopicPartitionsResponse:
     image = ctx.broker.metadata.image
-    if len(request.topics or image.topics) > MAX_INLINE_TOPICS:
-        return ctx.run_in_thread(_build_page, ctx, request, image)
-    return _build_page(ctx, request, image)
+    is_large = len(request.topics or image.topics) > MAX_INLINE_TOPICS
+    return await ctx.maybe_offload(_build_page, ctx, request, image, is_large=is_large)
 
 
 def error_response(

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from pykbroker.api.context import Context, MaybeAwaitable
+from pykbroker.api.context import Context
+from pykbroker.api.eager import eager
 from pykbroker.core.cluster.image import ClusterImage
 from pykbroker.core.cluster.znodes import sanitize
 from pykbroker.core.controller.duplicate_names import repeated
@@ -21,13 +22,13 @@ MAX_INLINE_ENTITIES = 100  # more are searched in a worker thread
 ID_BY_MECHANISM = {name: number for number, name in MECHANISM_IDS.items()}
 
 
-def handle(
+@eager
+async def handle(
     ctx: Context, request: DescribeUserScramCredentialsRequest
-) -> MaybeAwaitable[DescribeUserScramCredentialsResponse]:
+) -> DescribeUserScramCredentialsResponse:
     image = ctx.broker.metadata.image
-    if ctx.is_large or (not request.users and len(image.configs) > MAX_INLINE_ENTITIES):
-        return ctx.run_in_thread(describe, image, request)
-    return describe(image, request)
+    is_large = not request.users and len(image.configs) > MAX_INLINE_ENTITIES
+    return await ctx.maybe_offload(describe, image, request, is_large=is_large)
 
 
 def describe(

@@ -10,12 +10,11 @@ Kafka counterpart: TransactionCoordinator.handleEndTransaction.
 
 from __future__ import annotations
 
-from functools import partial
-
-from pykbroker.api.context import Context, MaybeAwaitable
+from pykbroker.api.context import Context
+from pykbroker.api.eager import eager
 from pykbroker.api.error_codes import client_code
 from pykbroker.core.coordinator_machine import Producer
-from pykbroker.core.transactions.commands import EndTransaction, ProducerResult
+from pykbroker.core.transactions.commands import EndTransaction
 from pykbroker.errors import ApiError
 from wire.errors import ErrorCode
 from wire.messages.end_txn import EndTxnRequest, EndTxnResponse
@@ -23,21 +22,17 @@ from wire.messages.end_txn import EndTxnRequest, EndTxnResponse
 FIRST_WITH_EPOCH_BUMP = 5
 
 
-def handle(ctx: Context, request: EndTxnRequest) -> MaybeAwaitable[EndTxnResponse]:
+@eager
+async def handle(ctx: Context, request: EndTxnRequest) -> EndTxnResponse:
     if not request.transactional_id:
         return EndTxnResponse(error_code=ErrorCode.INVALID_REQUEST)
     producer = Producer(request.producer_id, request.producer_epoch)
     command = EndTransaction(
         request.transactional_id, producer, request.committed, ctx.version >= FIRST_WITH_EPOCH_BUMP
     )
-    return ctx.call_coordinator(
-        ctx.broker.transactions, request.transactional_id, command, partial(build_response, ctx.version)
-    )
-
-
-def build_response(version: int, result: ProducerResult) -> EndTxnResponse:
+    result = await ctx.call_coordinator(ctx.broker.transactions, request.transactional_id, command)
     return EndTxnResponse(
-        error_code=client_code("EndTxn", version, result.error),
+        error_code=client_code("EndTxn", ctx.version, result.error),
         producer_id=result.producer.id,
         producer_epoch=result.producer.epoch,
     )

@@ -1,8 +1,8 @@
 """Fetch (key 1): read record batches for consumers and followers, waiting until there are enough.
 
 The handler opens the session, records a follower's progress, reads the partitions, and responds or waits. api/fetching has
-these steps, and `must_respond` in its delayed.py lists the reasons to respond. Most requests need no task, so a coroutine
-takes over only at the first step that does. In a fetch session, the response omits unchanged partitions.
+these steps, and `must_respond` in its delayed.py lists the reasons to respond. In a fetch session, the response omits
+unchanged partitions.
 
 A follower reads up to the log end offset, and its fetch offset advances the high watermark. A fetch that has a replica ID,
 but not that broker's epoch, is rejected. Replica ID -2 reads as a consumer does, but no empty batch is skipped for it.
@@ -22,61 +22,37 @@ Kafka counterpart: ReplicaManager.fetchMessages and DelayedFetch.
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
-
-from pykbroker.api.context import Context, MaybeAwaitable
-from pykbroker.api.fetching.delayed import read_rest_and_respond, respond_or_wait
-from pykbroker.api.fetching.preparation import prepare_inline, prepare_rest
+from pykbroker.api.context import Context
+from pykbroker.api.eager import eager
+from pykbroker.api.fetching.delayed import DelayedFetch, read_and_respond
+from pykbroker.api.fetching.preparation import prepare_partitions
 from pykbroker.api.fetching.reading import FetchPass
 from pykbroker.api.fetching.request import FIRST_WITH_TOPIC_IDS, Fetch
 from pykbroker.api.fetching.responses import respond
 from pykbroker.api.fetching.rows import UNKNOWN_TOPIC_ERRORS, error_row, find_partition
-from pykbroker.api.long_requests import maybe_await
 from pykbroker.api.partitions import LEADER_ERRORS, PARTITION_ERRORS
-from pykbroker.core.fetch_sessions import SessionKey, SessionPartition, requested_partitions
+from pykbroker.core.fetch_sessions import requested_partitions
 from pykbroker.errors import ApiError
-from pykbroker.machine.time_slice import TimeSlice
 from wire.errors import ErrorCode
 from wire.messages.fetch import FetchableTopicResponse, FetchRequest, FetchResponse, PartitionData
 
 PER_PARTITION_ERRORS = (*UNKNOWN_TOPIC_ERRORS, *LEADER_ERRORS, ErrorCode.TOPIC_AUTHORIZATION_FAILED)
 
 
-def handle(ctx: Context, request: FetchRequest) -> MaybeAwaitable[FetchResponse]:
-    if ctx.is_large:
-        return handle_large(ctx, request)
-    requested = requested_partitions(request, ctx.version >= FIRST_WITH_TOPIC_IDS)
-    return serve(Fetch(ctx, request), requested)
-
-
-async def handle_large(ctx: Context, request: FetchRequest) -> FetchResponse:
-    requested = await ctx.run_in_thread(requested_partitions, request, ctx.version >= FIRST_WITH_TOPIC_IDS)
-    return await maybe_await(serve(Fetch(ctx, request), requested))
-
-
-def serve(fetch: Fetch, requested: Mapping[SessionKey, SessionPartition]) -> MaybeAwaitable[FetchResponse]:
+@eager
+async def handle(ctx: Context, request: FetchRequest) -> FetchResponse | DelayedFetch:
+    requested = await ctx.maybe_offload(requested_partitions, request, ctx.version >= FIRST_WITH_TOPIC_IDS)
+    fetch = Fetch(ctx, request)
     fetch.open_session(requested)
     if fetch.plan.error:
         return FetchResponse(error_code=int(fetch.plan.error))
     if fetch.replica_id >= 0 and not fetch.is_follower:
-        return reject_follower(fetch)
+        return await reject_follower(fetch)
 
     # Record a follower's progress, and set aside the partitions that need no read.
-    unprepared = prepare_inline(fetch)
-    if unprepared:
-        return prepare_rest_and_respond(fetch, unprepared)
-
-    fetch_pass = FetchPass(fetch, skips_cold=True)
-    is_done = fetch_pass.read_inline()
-    if not is_done:
-        return read_rest_and_respond(fetch_pass)
-
-    return respond_or_wait(fetch_pass)
-
-
-async def prepare_rest_and_respond(fetch: Fetch, unprepared: Sequence[SessionPartition]) -> FetchResponse:
-    await prepare_rest(fetch, unprepared)
-    return await read_rest_and_respond(FetchPass(fetch, skips_cold=True))
+    if fetch.is_follower or fetch.plan.session is not None:
+        await prepare_partitions(fetch)
+    return await read_and_respond(fetch)
 
 
 def error_response(ctx: Context, request: FetchRequest, error: ApiError) -> FetchResponse:
@@ -107,17 +83,17 @@ def error_response(ctx: Context, request: FetchRequest, error: ApiError) -> Fetc
     return FetchResponse(error_code=0 if per_partition else code, responses=topics)
 
 
+@eager
 async def reject_follower(fetch: Fetch) -> FetchResponse:
     """Fail every partition of a fetch whose replica ID lacks the right broker epoch."""
     ctx = fetch.ctx
     plan = fetch.plan
-    turns = TimeSlice(ctx.broker.clock)
     if plan.session is not None:
         plan.session.activate_all()
     fetch_pass = FetchPass(fetch)
     fetch_pass.has_error = True
     for requested in plan.active_partitions():
-        await turns.yield_if_due()
+        await ctx.yield_if_due()
         try:
             find_partition(ctx, requested)
             raise ApiError(
@@ -126,4 +102,4 @@ async def reject_follower(fetch: Fetch) -> FetchResponse:
             )
         except PARTITION_ERRORS as error:
             fetch_pass.responses.append((requested, error_row(ctx, requested, error)))
-    return await maybe_await(respond(fetch_pass))
+    return await respond(fetch_pass)

@@ -11,7 +11,8 @@ partitions (KIP-932).
 
 from __future__ import annotations
 
-from pykbroker.api.context import Context, MaybeAwaitable
+from pykbroker.api.context import Context
+from pykbroker.api.eager import eager
 from pykbroker.api.operations import FIRST_WITH_SHARE_KEYS, SHARE_KEY_TYPE
 from pykbroker.core.cluster.placement import partition_of
 from pykbroker.core.cluster.topics import OFFSETS_TOPIC, SHARE_GROUP_STATE_TOPIC, TRANSACTION_STATE_TOPIC
@@ -29,22 +30,15 @@ NO_NODE = -1
 MAX_INLINE_KEYS = 50  # more are looked up in a worker thread
 
 
-def handle(ctx: Context, request: FindCoordinatorRequest) -> MaybeAwaitable[FindCoordinatorResponse]:
+@eager
+async def handle(ctx: Context, request: FindCoordinatorRequest) -> FindCoordinatorResponse:
     topic = TOPICS.get(request.key_type) if is_supported_key_type(ctx, request.key_type) else None
     if topic is not None and topic not in ctx.broker.metadata.image.topics:
-        return create_topic_and_respond(ctx, request, topic)
-    if len(request.coordinator_keys) > MAX_INLINE_KEYS:
-        return ctx.run_in_thread(build_response, ctx, request)
-    return build_response(ctx, request)
-
-
-async def create_topic_and_respond(
-    ctx: Context, request: FindCoordinatorRequest, topic: str
-) -> FindCoordinatorResponse:
-    await ctx.broker.controller.topic_auto_creation.ensure_coordinators(topic)
-    if not ctx.broker.config.behavior.waits_for_coordinator:
-        raise ApiError(ErrorCode.COORDINATOR_NOT_AVAILABLE)
-    return await ctx.maybe_offload(build_response, ctx, request)
+        await ctx.run_in_task(ctx.broker.controller.topic_auto_creation.ensure_coordinators, topic)
+        if not ctx.broker.config.behavior.waits_for_coordinator:
+            raise ApiError(ErrorCode.COORDINATOR_NOT_AVAILABLE)
+    is_large = len(request.coordinator_keys) > MAX_INLINE_KEYS
+    return await ctx.maybe_offload(build_response, ctx, request, is_large=is_large)
 
 
 def build_response(ctx: Context, request: FindCoordinatorRequest) -> FindCoordinatorResponse:

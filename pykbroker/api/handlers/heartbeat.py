@@ -5,23 +5,21 @@ Versions: v3 adds static membership (KIP-345). v4 is flexible.
 
 from __future__ import annotations
 
-from pykbroker.api.context import Context, MaybeAwaitable
+from pykbroker.api.context import Context
+from pykbroker.api.eager import eager
 from pykbroker.api.error_codes import client_code
 from pykbroker.api.group_ids import require_group_id
 from pykbroker.core.groups.commands import Heartbeat
 from pykbroker.errors import ApiError
-from wire.errors import ErrorCode
 from wire.messages.heartbeat import HeartbeatRequest, HeartbeatResponse
 
 
-def handle(ctx: Context, request: HeartbeatRequest) -> MaybeAwaitable[HeartbeatResponse]:
+@eager
+async def handle(ctx: Context, request: HeartbeatRequest) -> HeartbeatResponse:
     require_group_id(request.group_id)
     command = Heartbeat(request.group_id, request.member_id, request.group_instance_id, request.generation_id)
-    return ctx.call_coordinator(ctx.broker.groups, request.group_id, command, build_response)
-
-
-def build_response(error: ErrorCode) -> HeartbeatResponse:
-    return HeartbeatResponse(error_code=error)
+    code = await ctx.call_coordinator(ctx.broker.groups, request.group_id, command)
+    return HeartbeatResponse(error_code=code)
 
 
 def error_response(ctx: Context, _request: HeartbeatRequest, error: ApiError) -> HeartbeatResponse:

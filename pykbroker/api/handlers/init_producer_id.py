@@ -11,49 +11,35 @@ Kafka counterpart: TransactionCoordinator.handleInitProducerId.
 
 from __future__ import annotations
 
-from functools import partial
-
-from pykbroker.api.context import Context, MaybeAwaitable
+from pykbroker.api.context import Context
+from pykbroker.api.eager import eager
 from pykbroker.api.error_codes import client_code
 from pykbroker.core.coordinator_machine import Producer
-from pykbroker.core.transactions.commands import InitProducerId, ProducerResult
+from pykbroker.core.transactions.commands import InitProducerId
 from pykbroker.errors import ApiError
 from wire.errors import ErrorCode
 from wire.messages.init_producer_id import InitProducerIdRequest, InitProducerIdResponse
 
 
-def handle(ctx: Context, request: InitProducerIdRequest) -> MaybeAwaitable[InitProducerIdResponse]:
+@eager
+async def handle(ctx: Context, request: InitProducerIdRequest) -> InitProducerIdResponse:
     if (request.producer_id == -1) != (request.producer_epoch == -1):
         raise ApiError(ErrorCode.INVALID_REQUEST, "The producer ID and epoch must both be set or both be -1.")
-    if request.transactional_id is not None:
-        return init_transactional(ctx, request)
-    producer_id = ctx.broker.producer_ids.next_nowait()
-    if producer_id is None:
-        return wait_for_id_block(ctx)
-    return InitProducerIdResponse(producer_id=producer_id, producer_epoch=0)
 
-
-async def wait_for_id_block(ctx: Context) -> InitProducerIdResponse:
-    """Respond once the next block of producer IDs has been allocated."""
-    return InitProducerIdResponse(producer_id=await ctx.broker.producer_ids.next(), producer_epoch=0)
-
-
-def init_transactional(
-    ctx: Context, request: InitProducerIdRequest
-) -> MaybeAwaitable[InitProducerIdResponse]:
     transactional_id = request.transactional_id
+    if transactional_id is None:
+        producer_id = ctx.broker.producer_ids.next_nowait()
+        if producer_id is None:  # The next block of producer IDs is not allocated yet.
+            producer_id = await ctx.run_in_task(ctx.broker.producer_ids.next)
+        return InitProducerIdResponse(producer_id=producer_id, producer_epoch=0)
+
     if not transactional_id:
         raise ApiError(ErrorCode.INVALID_REQUEST, "The transactional ID must not be empty.")
     expected = None if request.producer_id == -1 else Producer(request.producer_id, request.producer_epoch)
     command = InitProducerId(transactional_id, request.transaction_timeout_ms, expected)
-    return ctx.call_coordinator(
-        ctx.broker.transactions, transactional_id, command, partial(build_response, ctx.version)
-    )
-
-
-def build_response(version: int, result: ProducerResult) -> InitProducerIdResponse:
+    result = await ctx.call_coordinator(ctx.broker.transactions, transactional_id, command)
     return InitProducerIdResponse(
-        error_code=client_code("InitProducerId", version, result.error),
+        error_code=client_code("InitProducerId", ctx.version, result.error),
         producer_id=result.producer.id,
         producer_epoch=result.producer.epoch,
     )

@@ -9,9 +9,8 @@ Kafka counterpart: GroupMetadataManager.classicGroupJoin.
 
 from __future__ import annotations
 
-from functools import partial
-
-from pykbroker.api.context import Context, MaybeAwaitable
+from pykbroker.api.context import Context
+from pykbroker.api.eager import eager
 from pykbroker.api.group_ids import require_group_id
 from pykbroker.core.groups.commands import Join, JoinProtocol, JoinResult
 from pykbroker.errors import ApiError
@@ -26,7 +25,8 @@ SKIP_ASSIGNMENT = 9
 MAX_PROTOCOLS = 1000  # Per member, because every join iterates over them. Real clients have one to three.
 
 
-def handle(ctx: Context, request: JoinGroupRequest) -> MaybeAwaitable[JoinGroupResponse]:
+@eager
+async def handle(ctx: Context, request: JoinGroupRequest) -> JoinGroupResponse:
     require_group_id(request.group_id)
     version = ctx.version
     if len(request.protocols) > MAX_PROTOCOLS:
@@ -47,9 +47,8 @@ def handle(ctx: Context, request: JoinGroupRequest) -> MaybeAwaitable[JoinGroupR
         reason=request.reason,
     )
     ctx.connection.release_request()  # It waits for the other members, and the group keeps its data anyway.
-    return ctx.call_coordinator(
-        ctx.broker.groups, request.group_id, command, partial(build_response, version)
-    )
+    result = await ctx.call_coordinator(ctx.broker.groups, request.group_id, command)
+    return await ctx.maybe_offload(build_response, version, result)
 
 
 def rebalance_timeout_ms(request: JoinGroupRequest) -> int:

@@ -9,7 +9,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from pykbroker.api.context import Context, MaybeAwaitable
+from pykbroker.api.context import Context
+from pykbroker.api.eager import eager
 from pykbroker.core.cluster.image import ClusterImage
 from pykbroker.core.cluster.znodes import desanitize
 from pykbroker.core.controller.config_rules import ConfigResourceType
@@ -24,7 +25,8 @@ MAX_INLINE_RESOURCES = 100
 ENTITY_PREFIXES = {ConfigResourceType.GROUP: "groups/", ConfigResourceType.CLIENT_METRICS: "client-metrics/"}
 
 
-def handle(ctx: Context, request: ListConfigResourcesRequest) -> MaybeAwaitable[ListConfigResourcesResponse]:
+@eager
+async def handle(ctx: Context, request: ListConfigResourcesRequest) -> ListConfigResourcesResponse:
     resource_types: set[int] = (
         {ConfigResourceType.CLIENT_METRICS}
         if ctx.version == 0
@@ -33,9 +35,8 @@ def handle(ctx: Context, request: ListConfigResourcesRequest) -> MaybeAwaitable[
     if not resource_types <= {*ConfigResourceType}:
         return ListConfigResourcesResponse(error_code=int(ErrorCode.UNSUPPORTED_VERSION))
     image = ctx.broker.metadata.image
-    if len(image.topics) + len(image.configs) > MAX_INLINE_RESOURCES:
-        return ctx.run_in_thread(_build_response, image, resource_types)
-    return _build_response(image, resource_types)
+    is_large = len(image.topics) + len(image.configs) > MAX_INLINE_RESOURCES
+    return await ctx.maybe_offload(_build_response, image, resource_types, is_large=is_large)
 
 
 def _build_response(image: ClusterImage, resource_types: set[int]) -> ListConfigResourcesResponse:

@@ -23,9 +23,10 @@ from __future__ import annotations
 
 from collections import Counter
 
-from pykbroker.api.context import Context, MaybeAwaitable
+from pykbroker.api.context import Context
+from pykbroker.api.eager import eager
 from pykbroker.api.error_codes import client_code
-from pykbroker.api.long_requests import Steps, run_cooperatively, run_inline
+from pykbroker.api.long_requests import Steps
 from pykbroker.api.partitions import PARTITION_ERRORS, error_rows
 from pykbroker.api.stranded_clients import record_rejection
 from pykbroker.errors import ApiError
@@ -71,16 +72,12 @@ PendingSearches = list[tuple[ListOffsetsPartitionResponse, Partition, int]]
 """The response entry to fill in, the partition and the timestamp of each search."""
 
 
-def handle(ctx: Context, request: ListOffsetsRequest) -> MaybeAwaitable[ListOffsetsResponse]:
-    if ctx.is_large:
-        return handle_large(ctx, request)
-    response, searches = run_inline(look_up_all(ctx, request))
-    return run_searches(ctx, request, response, searches) if searches else response
-
-
-async def handle_large(ctx: Context, request: ListOffsetsRequest) -> ListOffsetsResponse:
-    response, searches = await run_cooperatively(ctx.broker.clock, look_up_all(ctx, request))
-    return await run_searches(ctx, request, response, searches)
+@eager
+async def handle(ctx: Context, request: ListOffsetsRequest) -> ListOffsetsResponse:
+    response, searches = await ctx.run_steps(look_up_all(ctx, request))
+    if searches:
+        await ctx.run_in_task(run_searches, ctx, request, searches)
+    return response
 
 
 def look_up_all(
@@ -163,9 +160,7 @@ def offset_not_available(ctx: Context) -> int:
     return int(client_code("ListOffsets", ctx.version, ErrorCode.OFFSET_NOT_AVAILABLE))
 
 
-async def run_searches(
-    ctx: Context, request: ListOffsetsRequest, response: ListOffsetsResponse, searches: PendingSearches
-) -> ListOffsetsResponse:
+async def run_searches(ctx: Context, request: ListOffsetsRequest, searches: PendingSearches) -> None:
     """Run the timestamp searches and fill in their entries."""
     turns = TimeSlice(ctx.broker.clock)
     for row, partition, timestamp in searches:
@@ -182,7 +177,6 @@ async def run_searches(
             row.timestamp, row.offset, row.leader_epoch = result
         elif isolation != READ_ALL and not partition.knows_committed_end:
             row.error_code = offset_not_available(ctx)
-    return response
 
 
 def error_row(

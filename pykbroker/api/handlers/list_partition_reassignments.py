@@ -5,7 +5,8 @@ Partitions that do not exist or are not being reassigned are omitted.
 
 from __future__ import annotations
 
-from pykbroker.api.context import Context, MaybeAwaitable
+from pykbroker.api.context import Context
+from pykbroker.api.eager import eager
 from pykbroker.api.partitions import distinct_partitions
 from pykbroker.core.cluster.image import ClusterImage
 from pykbroker.core.controller.reassignment import is_reassigning
@@ -19,15 +20,14 @@ from wire.messages.list_partition_reassignments import (
 )
 
 
-def handle(
+@eager
+async def handle(
     ctx: Context, request: ListPartitionReassignmentsRequest
-) -> MaybeAwaitable[ListPartitionReassignmentsResponse]:
+) -> ListPartitionReassignmentsResponse:
     if not ctx.broker.controller.active:
         raise ApiError(ErrorCode.NOT_CONTROLLER)
     image = ctx.broker.metadata.image
-    return (
-        ctx.run_in_thread(build_response, image, request) if ctx.is_large else build_response(image, request)
-    )
+    return await ctx.maybe_offload(build_response, image, request)
 
 
 def build_response(

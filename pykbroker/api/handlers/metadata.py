@@ -23,7 +23,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import NamedTuple
 
-from pykbroker.api.context import Context, MaybeAwaitable
+from pykbroker.api.context import Context
+from pykbroker.api.eager import eager
 from pykbroker.api.error_codes import client_code
 from pykbroker.api.named_resources import CLUSTER_NAME
 from pykbroker.api.operations import CLUSTER_OPERATIONS, TOPIC_OPERATIONS, AclOperation, ResourceType
@@ -50,18 +51,15 @@ NO_TOPICS: list[MetadataRequestTopic] = []
 NO_VERSION = 1 << 15  # no Metadata version knows THROTTLING_QUOTA_EXCEEDED
 
 
-def handle(ctx: Context, request: MetadataRequest) -> MaybeAwaitable[MetadataResponse]:
+@eager
+async def handle(ctx: Context, request: MetadataRequest) -> MetadataResponse:
     disconnect_if_stranded(ctx)
     image: ClusterImage = ctx.broker.metadata.image
-    if len(request.topics or image.topics) > MAX_INLINE_TOPICS:
-        return _look_up_in_thread(ctx, request, image)
-    result = _look_up(ctx, request, image, ctx.controller_id)
-    return _auto_create(ctx, request, result) if isinstance(result, PartialResult) else result
-
-
-async def _look_up_in_thread(ctx: Context, request: MetadataRequest, image: ClusterImage) -> MetadataResponse:
-    result = await ctx.run_in_thread(_look_up, ctx, request, image, ctx.controller_id)
-    return await _auto_create(ctx, request, result) if isinstance(result, PartialResult) else result
+    is_large = len(request.topics or image.topics) > MAX_INLINE_TOPICS
+    result = await ctx.maybe_offload(_look_up, ctx, request, image, ctx.controller_id, is_large=is_large)
+    if isinstance(result, PartialResult):
+        return await ctx.run_in_task(_auto_create, ctx, request, result)
+    return result
 
 
 class PartialResult(NamedTuple):
@@ -159,11 +157,10 @@ async def _auto_create(ctx: Context, request: MetadataRequest, result: PartialRe
             if pending_error is ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
                 code = _missing_code(name)  # In KRaft mode, Kafka responds before the creation can fail.
             errors.append(_error(client_code("Metadata", ctx.version, code), name))
-    if len(topics) + len(errors) > MAX_INLINE_TOPICS:
-        return await ctx.run_in_thread(
-            _build_response, ctx, request, image, ctx.controller_id, topics, errors
-        )
-    return _build_response(ctx, request, image, ctx.controller_id, topics, errors)
+    is_large = len(topics) + len(errors) > MAX_INLINE_TOPICS
+    return await ctx.maybe_offload(
+        _build_response, ctx, request, image, ctx.controller_id, topics, errors, is_large=is_large
+    )
 
 
 def _creatable_topics(ctx: Context, missing: list[str]) -> list[str]:

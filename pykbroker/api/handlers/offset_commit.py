@@ -9,8 +9,9 @@ Kafka counterpart: OffsetMetadataManager.commitOffset.
 
 from __future__ import annotations
 
-from pykbroker.api.context import Context, MaybeAwaitable
+from pykbroker.api.context import Context
 from pykbroker.api.controller_requests import translate_store_errors
+from pykbroker.api.eager import eager
 from pykbroker.api.error_codes import client_codes
 from pykbroker.api.offset_commits import Codes, ResolvedCommit, build_topics, failure_codes, resolve
 from pykbroker.core.groups.commands import CommitOffsets, OffsetToCommit
@@ -29,32 +30,18 @@ FIRST_WITH_MEMBER_EPOCHS = 9
 FIRST_WITH_TOPIC_IDS = 10
 
 
-def handle(ctx: Context, request: OffsetCommitRequest) -> MaybeAwaitable[OffsetCommitResponse]:
-    if ctx.is_large:
-        return handle_large(ctx, request)
-    commit = resolve(ctx, request, ctx.version >= FIRST_WITH_TOPIC_IDS)
+@eager
+async def handle(ctx: Context, request: OffsetCommitRequest) -> OffsetCommitResponse:
+    commit = await ctx.maybe_offload(resolve, ctx, request, ctx.version >= FIRST_WITH_TOPIC_IDS)
     if not commit.offsets:
-        return build_response(request, commit.codes)
+        return await ctx.maybe_offload(build_response, request, commit.codes)
     if ctx.version == ZNODE_VERSION:
-        return commit_to_znodes(ctx, request, commit)
-    return ctx.call_coordinator(
-        ctx.broker.groups,
-        request.group_id,
-        to_command(ctx, request, commit.offsets),
-        lambda result: build_response(request, commit.apply_result(translate_result(ctx, result))),
-    )
+        return await ctx.run_in_task(commit_to_znodes, ctx, request, commit)
 
-
-async def handle_large(ctx: Context, request: OffsetCommitRequest) -> OffsetCommitResponse:
-    commit = await ctx.run_in_thread(resolve, ctx, request, ctx.version >= FIRST_WITH_TOPIC_IDS)
-    if commit.offsets and ctx.version == ZNODE_VERSION:
-        return await commit_to_znodes(ctx, request, commit)
-    if commit.offsets:
-        command = to_command(ctx, request, commit.offsets)
-        result = await ctx.broker.groups.submit(request.group_id, command)
-        codes = translate_result(ctx, result)
-        return await ctx.run_in_thread(lambda: build_response(request, commit.apply_result(codes)))
-    return await ctx.run_in_thread(build_response, request, commit.codes)
+    command = to_command(ctx, request, commit.offsets)
+    result = await ctx.call_coordinator(ctx.broker.groups, request.group_id, command)
+    codes = translate_result(ctx, result)
+    return await ctx.maybe_offload(lambda: build_response(request, commit.apply_result(codes)))
 
 
 def translate_result(ctx: Context, result: ErrorCode | list[ErrorCode]) -> ErrorCode | list[ErrorCode]:

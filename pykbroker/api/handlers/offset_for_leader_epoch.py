@@ -13,8 +13,15 @@ from __future__ import annotations
 
 from functools import partial
 
-from pykbroker.api.context import Context, MaybeAwaitable
-from pykbroker.api.partitions import PARTITION_ERRORS, Rows, error_code_of, error_rows, respond_per_partition
+from pykbroker.api.context import Context
+from pykbroker.api.eager import eager
+from pykbroker.api.partitions import (
+    PARTITION_ERRORS,
+    Rows,
+    build_rows,
+    error_code_of,
+    error_rows,
+)
 from pykbroker.api.stranded_clients import record_rejection
 from pykbroker.core.controller.log_choice import ANY_REPLICA_ID
 from pykbroker.errors import ApiError
@@ -28,16 +35,12 @@ from wire.messages.offset_for_leader_epoch import (
 )
 
 
-def handle(
-    ctx: Context, request: OffsetForLeaderEpochRequest
-) -> MaybeAwaitable[OffsetForLeaderEpochResponse]:
-    return respond_per_partition(
-        ctx,
-        request.topics,
-        lambda topic: topic.partitions,
-        partial(look_up, ctx, request.replica_id == ANY_REPLICA_ID),
-        build_response,
-    )
+@eager
+async def handle(ctx: Context, request: OffsetForLeaderEpochRequest) -> OffsetForLeaderEpochResponse:
+    allow_follower = request.replica_id == ANY_REPLICA_ID
+    steps = build_rows(request.topics, lambda topic: topic.partitions, partial(look_up, ctx, allow_follower))
+    rows = await ctx.run_steps(steps)
+    return await ctx.maybe_offload(build_response, rows)
 
 
 def build_response(rows: Rows[OffsetForLeaderTopic, EpochEndOffset]) -> OffsetForLeaderEpochResponse:

@@ -8,12 +8,14 @@ Versions: v1 returns the session lifetime (KIP-368). v2 is flexible.
 from __future__ import annotations
 
 from pykbroker.api.context import Context
+from pykbroker.api.eager import eager
 from pykbroker.errors import ApiError
 from wire.errors import ErrorCode
 from wire.messages.sasl_authenticate import SaslAuthenticateRequest, SaslAuthenticateResponse
 
 
-def handle(ctx: Context, request: SaslAuthenticateRequest) -> SaslAuthenticateResponse:
+@eager
+async def handle(ctx: Context, request: SaslAuthenticateRequest) -> SaslAuthenticateResponse:
     raise ApiError(
         ErrorCode.ILLEGAL_SASL_STATE,
         "SaslAuthenticate is valid only after a SaslHandshake on a SASL listener.",

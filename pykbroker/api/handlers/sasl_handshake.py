@@ -12,12 +12,14 @@ Versions: after v0 the SASL tokens follow raw, and after v1 in SaslAuthenticate 
 from __future__ import annotations
 
 from pykbroker.api.context import Context
+from pykbroker.api.eager import eager
 from pykbroker.config.listeners import listener_protocol
 from wire.errors import ErrorCode
 from wire.messages.sasl_handshake import SaslHandshakeRequest, SaslHandshakeResponse
 
 
-def handle(ctx: Context, request: SaslHandshakeRequest) -> SaslHandshakeResponse:
+@eager
+async def handle(ctx: Context, request: SaslHandshakeRequest) -> SaslHandshakeResponse:
     response = SaslHandshakeResponse(error_code=ErrorCode.ILLEGAL_SASL_STATE)
     listener = ctx.connection.listener
     protocol = listener_protocol(ctx.broker.config, listener)

@@ -40,7 +40,7 @@ from pykbroker.log.segments.file_slice import FileSlice
 from pykbroker.machine.time_slice import TimeSlice
 from pykbroker.partition_ids import TopicIdPartition
 from pykbroker.server.partitions.partition_reads import read_error_code
-from pykbroker.server.partitions.waiters import FetchWaiter
+from pykbroker.server.partitions.waiters import RequestWaiter
 from pykbroker.server.sharing.share_partition_manager import OpenSharePartition
 from wire.errors import ErrorCode
 from wire.messages.share_fetch import (
@@ -176,7 +176,7 @@ class DelayedShareFetch:
     async def _wait(self) -> dict[TopicIdPartition, PartitionData]:
         ctx = self._ctx
         partitions = [each.partition for _, each in await self._open_partitions()]
-        waiter = FetchWaiter(partitions, 1, ctx.broker.fetches.wakeup_queue, self._isolation)
+        waiter = RequestWaiter(partitions, 1, ctx.broker.fetches.wakeup_queue, self._isolation)
         watched: set[OpenSharePartition] = set()
         with ExitStack() as cleanup:
             cleanup.callback(waiter.close)
@@ -200,7 +200,7 @@ class DelayedShareFetch:
         self,
         watched: set[OpenSharePartition],
         cleanup: ExitStack,
-        waiter: FetchWaiter,
+        waiter: RequestWaiter,
         opened: OpenSharePartition,
     ) -> None:
         """Wake the waiter when the share partition has records again, or is closed."""

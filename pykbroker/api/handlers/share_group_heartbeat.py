@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from pykbroker.api.context import Context, MaybeAwaitable
+from pykbroker.api.context import Context
+from pykbroker.api.eager import eager
 from pykbroker.api.group_heartbeats import has_many_topics, heartbeat_response
 from pykbroker.api.sharing import check_member_id, check_share_groups_enabled
 from pykbroker.core.groups.commands import GroupHeartbeatResult
@@ -16,7 +17,8 @@ from wire.messages.share_group_heartbeat import (
 )
 
 
-def handle(ctx: Context, request: ShareGroupHeartbeatRequest) -> MaybeAwaitable[ShareGroupHeartbeatResponse]:
+@eager
+async def handle(ctx: Context, request: ShareGroupHeartbeatRequest) -> ShareGroupHeartbeatResponse:
     check_share_groups_enabled(ctx)
     check_member_id(request.member_id)
     command = ShareHeartbeat(
@@ -29,7 +31,8 @@ def handle(ctx: Context, request: ShareGroupHeartbeatRequest) -> MaybeAwaitable[
         topics=request.subscribed_topic_names,
         may_wait=ctx.broker.config.behavior.assigns_in_first_share_heartbeat,
     )
-    return ctx.call_coordinator(ctx.broker.groups, request.group_id, command, build_response, has_many_topics)
+    result = await ctx.call_coordinator(ctx.broker.groups, request.group_id, command)
+    return await ctx.maybe_offload(build_response, result, is_large=has_many_topics(result))
 
 
 def build_response(result: GroupHeartbeatResult) -> ShareGroupHeartbeatResponse:

@@ -12,7 +12,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING
 
-from pykbroker.api.context import Context, MaybeAwaitable
+from pykbroker.api.context import Context
+from pykbroker.api.eager import eager
 from pykbroker.api.group_protocols import check_streams_protocol
 from pykbroker.api.named_resources import CLUSTER_NAME
 from pykbroker.api.operations import AclOperation, ResourceType
@@ -43,43 +44,22 @@ from wire.errors import ErrorCode
 from wire.messages import streams_group_heartbeat as wire
 
 if TYPE_CHECKING:
-    from pykbroker.server.coordinators.pending_results import PendingLoad, PendingResult
+    pass
 
 MAX_INLINE_ENTRIES = 500  # A response with more tasks and endpoints is built in a worker thread.
 MAX_V0_LAG = 2**31 - 1
 CREATION_INTERVAL_MS = 500  # the heartbeat interval while internal topics are being created
 
 
-def handle(
+@eager
+async def handle(
     ctx: Context, request: wire.StreamsGroupHeartbeatRequest
-) -> MaybeAwaitable[wire.StreamsGroupHeartbeatResponse]:
+) -> wire.StreamsGroupHeartbeatResponse:
     check_streams_protocol(ctx)
-    if ctx.is_large:
-        return handle_large(ctx, request)
-    return submit(ctx, to_command(ctx, request))
-
-
-async def handle_large(
-    ctx: Context, request: wire.StreamsGroupHeartbeatRequest
-) -> wire.StreamsGroupHeartbeatResponse:
-    response = submit(ctx, await ctx.run_in_thread(to_command, ctx, request))
-    return response if isinstance(response, wire.StreamsGroupHeartbeatResponse) else await response
-
-
-def submit(ctx: Context, command: StreamsHeartbeat) -> MaybeAwaitable[wire.StreamsGroupHeartbeatResponse]:
-    pending = ctx.broker.groups.post(command.group_id, command)
-    if pending.is_done and not is_large(pending.result):
-        return build_response(create_missing_topics(ctx, pending.result))
-    return await_response(ctx, pending)
-
-
-async def await_response(
-    ctx: Context, pending: PendingResult[StreamsHeartbeatResult] | PendingLoad[StreamsHeartbeatResult]
-) -> wire.StreamsGroupHeartbeatResponse:
-    result = pending.result if pending.is_done else await pending.wait()
-    if is_large(result):
-        return await ctx.run_in_thread(build_response, create_missing_topics(ctx, result))
-    return build_response(create_missing_topics(ctx, result))
+    command = await ctx.maybe_offload(to_command, ctx, request)
+    result = await ctx.call_coordinator(ctx.broker.groups, command.group_id, command)
+    result = create_missing_topics(ctx, result)
+    return await ctx.maybe_offload(build_response, result, is_large=is_large(result))
 
 
 def is_large(result: StreamsHeartbeatResult) -> bool:

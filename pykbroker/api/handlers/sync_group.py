@@ -7,11 +7,11 @@ Kafka counterpart: GroupMetadataManager.classicGroupSync.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable
 
-from pykbroker.api.context import Context, MaybeAwaitable
+from pykbroker.api.context import Context
+from pykbroker.api.eager import eager
 from pykbroker.api.group_ids import require_group_id
-from pykbroker.api.long_requests import maybe_await
 from pykbroker.core.groups.commands import Sync, SyncResult
 from pykbroker.errors import ApiError
 from wire.errors import ErrorCode
@@ -20,28 +20,15 @@ from wire.messages.sync_group import SyncGroupRequest, SyncGroupRequestAssignmen
 FIRST_WITH_PROTOCOL_NAME = 5
 
 
-def handle(ctx: Context, request: SyncGroupRequest) -> MaybeAwaitable[SyncGroupResponse]:
+@eager
+async def handle(ctx: Context, request: SyncGroupRequest) -> SyncGroupResponse:
     if ctx.version >= FIRST_WITH_PROTOCOL_NAME and (
         request.protocol_type is None or request.protocol_name is None
     ):
         return build_response(SyncResult(ErrorCode.INCONSISTENT_GROUP_PROTOCOL))
     require_group_id(request.group_id)
-    if ctx.is_large:
-        return handle_large(ctx, request)
-    return sync(ctx, request, by_member(request.assignments))
 
-
-async def handle_large(ctx: Context, request: SyncGroupRequest) -> SyncGroupResponse:
-    return await maybe_await(sync(ctx, request, await ctx.run_in_thread(by_member, request.assignments)))
-
-
-def by_member(assignments: Iterable[SyncGroupRequestAssignment]) -> dict[str, bytes]:
-    return {each.member_id: bytes(each.assignment) for each in assignments}
-
-
-def sync(
-    ctx: Context, request: SyncGroupRequest, assignments: Mapping[str, bytes]
-) -> MaybeAwaitable[SyncGroupResponse]:
+    assignments = await ctx.maybe_offload(by_member, request.assignments)
     command = Sync(
         group_id=request.group_id,
         member_id=request.member_id,
@@ -52,7 +39,12 @@ def sync(
         assignments=assignments,
     )
     ctx.connection.release_request()  # It waits for the group's leader.
-    return ctx.call_coordinator(ctx.broker.groups, request.group_id, command, build_response)
+    result = await ctx.call_coordinator(ctx.broker.groups, request.group_id, command)
+    return build_response(result)
+
+
+def by_member(assignments: Iterable[SyncGroupRequestAssignment]) -> dict[str, bytes]:
+    return {each.member_id: bytes(each.assignment) for each in assignments}
 
 
 def build_response(result: SyncResult) -> SyncGroupResponse:

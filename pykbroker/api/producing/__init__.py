@@ -1,8 +1,8 @@
 """The steps of a Produce request, in the order in which handlers/produce.py takes them.
 
 1. verification.py verifies transactional batches with their coordinator.
-2. append_loop.py goes through the batches, at once or in a task. appender.py checks and appends each one, with the rules of
-   checks.py, and errors.py describes a rejection.
+2. append_loop.py goes through the batches. appender.py checks and appends each one, with the rules of checks.py, and
+   errors.py describes a rejection.
 3. acks.py waits until the batches are as durable as `acks` requires. During a flush, the connection's next Produce
    requests take the same steps (api/produce_pipeline.py).
 4. responses.py builds the response.

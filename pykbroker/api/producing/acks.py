@@ -15,7 +15,7 @@ from pykbroker.api.producing.errors import set_error
 from pykbroker.api.producing.responses import build_response
 from pykbroker.errors import ApiError
 from pykbroker.machine.files import OUT_OF_DESCRIPTORS
-from pykbroker.server.partitions.waiters import AWAITS_ACKS, FetchWaiter
+from pykbroker.server.partitions.waiters import AWAITS_ACKS, RequestWaiter
 from wire.errors import ErrorCode
 from wire.messages.produce import ProduceResponse
 
@@ -23,7 +23,7 @@ RECHECK_S = 10.0  # The next deadline of a request that has expired, but still w
 
 
 def delay_response(appender: Appender) -> DelayedProduce | None:
-    """Return something to await for the response of a request that has pending batches, or None for acks=0."""
+    """Return the operation that responds to a request with pending batches, or None for acks=0."""
     if not appender.request.acks:
         build_response(appender)  # This raises if an append has failed.
         return None
@@ -61,7 +61,7 @@ class DelayedProduce(DelayedOperation[ProduceResponse]):
         is_settled = self._settle()
         partitions = () if is_settled else (self.appender.pending[self._settled_count].partition,)
         queue = self.appender.ctx.broker.fetches.producer_queue
-        self.waiter = FetchWaiter(partitions, 1, queue, AWAITS_ACKS, on_resume)
+        self.waiter = RequestWaiter(partitions, 1, queue, AWAITS_ACKS, on_resume)
         if is_settled:
             self.waiter.wake()
 

@@ -1,6 +1,6 @@
 """Append the batches of a Produce request in order, without blocking the event loop.
 
-`AppendLoop.append_inline` completes nearly every request. It leaves the rest to a task in two cases:
+Nearly every request is appended without a wait. There are two exceptions:
 
 - A batch has very many records or bytes, or is unusually compressed. A worker thread validates it, and also writes it if it
   is large (log/batches/batch_file.py).
@@ -12,18 +12,17 @@ so that a request that waits for its replicas holds almost no memory.
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from contextlib import closing
 from functools import partial
-from typing import NamedTuple
 
 import trio
 
+from pykbroker.api.eager import eager
 from pykbroker.api.producing.appender import Appender, SlowBatch
 from pykbroker.api.producing.verification import TransactionGuard
 from pykbroker.errors import ApiError
-from pykbroker.log.batches.validate import ValidatedBatch, header_of
-from wire.messages.produce import PartitionProduceData, PartitionProduceResponse, TopicProduceData
+from pykbroker.log.batches.validate import header_of
+from wire.messages.produce import PartitionProduceResponse, TopicProduceData
 from wire.records.batch import BatchHeader
 
 # A turn ends at the clock's next tick, which can come within a microsecond. So that a small request needs no task, its
@@ -31,130 +30,67 @@ from wire.records.batch import BatchHeader
 SMALL_REQUEST_BATCHES = 16
 
 
-class Validation(NamedTuple):
-    """A slow batch, its position in the request, and the work for its thread."""
+@eager
+async def append_batches(appender: Appender) -> None:
+    ctx = appender.ctx
+    headers = None if appender.verification is None else iter(appender.verification.headers)
+    batch_count = 0
+    turn_start_ms = None
+    for topic in appender.request.topic_data:
+        rows = []
+        for data in topic.partition_data:
+            # The first batch starts no turn, so that a request with one partition needs no clock.
+            if batch_count:
+                now_ms = ctx.broker.clock.monotonic_ms()
+                extra_ms = 1 if batch_count < SMALL_REQUEST_BATCHES else 0
+                if turn_start_ms is None:
+                    turn_start_ms = now_ms
+                elif now_ms > turn_start_ms + extra_ms:
+                    await let_others_run(appender)
+                    turn_start_ms = ctx.broker.clock.monotonic_ms()
 
-    topic: TopicProduceData
-    data: PartitionProduceData
-    header: BatchHeader | None
-    batch: SlowBatch
-    validate: Callable[[int], ValidatedBatch]
-    decompression_limit: int
+            header = header_of(data.records) if headers is None else next(headers)
+            row = appender.append(topic, data.index, data.records, header)  # type: ignore[arg-type]
+            if isinstance(row, SlowBatch):
+                row = await append_slow_batch(appender, topic, header, row)
+
+            rows.append(row)
+            batch_count += 1
+            appender.record_bytes += len(data.records or b"")
+            data.records = None
+        appender.add_topic(topic, rows)
 
 
-class AppendLoop:
-    """A pass over the batches of one request. It can stop, and continues at the first batch that has no row yet."""
+@eager
+async def let_others_run(appender: Appender) -> None:
+    """Yield to other connections. If the transaction ends meanwhile, its remaining batches are rejected."""
+    with closing(TransactionGuard(appender.ctx, appender.verification)) as guard:
+        await appender.ctx.run_in_task(trio.lowlevel.checkpoint)
+        guard.recheck()
 
-    __slots__ = (
-        "_appender",
-        "_batch_count",
-        "_headers",
-        "_is_new_turn",
-        "_rows",
-        "_turn_start_ms",
-        "_validation",
+
+@eager
+async def append_slow_batch(
+    appender: Appender, topic: TopicProduceData, header: BatchHeader | None, batch: SlowBatch
+) -> PartitionProduceResponse:
+    """Validate a batch in a worker thread, and append it unless its transaction has ended meanwhile."""
+    ctx = appender.ctx
+    partition, records = batch
+    validate = partial(
+        partition.log.validate_in_thread,
+        records,
+        header,
+        ctx.broker.clock.now_ms(),
+        check_cancelled=partial(ctx.broker.world.threads.pause, 0),
     )
 
-    def __init__(self, appender: Appender) -> None:
-        verification = appender.verification
-        self._appender = appender
-        self._headers = None if verification is None else iter(verification.headers)
-        self._rows: list[PartitionProduceResponse] = []  # of the current topic
-        self._batch_count = 0  # finished, in all topics
-        self._is_new_turn = True
-        self._turn_start_ms: int | None = None
-        self._validation: Validation | None = None  # set while the loop is stopped at a slow batch
-
-    def append_inline(self) -> bool:
-        """Append batches until one is slow or the turn is over. Return whether all are done."""
-        appender = self._appender
-        topics = appender.request.topic_data
-        while len(appender.topics) < len(topics):
-            topic = topics[len(appender.topics)]
-            rows = self._rows
-            while len(rows) < len(topic.partition_data):
-                # Every turn takes at least one batch, so a request with one partition needs no clock.
-                if self._is_new_turn:
-                    self._is_new_turn = False
-                elif self._is_turn_over():
-                    return False
-                data = topic.partition_data[len(rows)]
-                header = header_of(data.records) if self._headers is None else next(self._headers)
-                result = appender.append(topic, data.index, data.records, header)  # type: ignore[arg-type]
-                if isinstance(result, SlowBatch):
-                    self._validation = self._prepare_validation(topic, data, header, result)
-                    return False
-                self._finish_batch(data, result)
-            appender.add_topic(topic, rows)
-            self._rows = []
-        return True
-
-    async def append_rest(self, guard: TransactionGuard) -> None:
-        """Append the batches that `append_inline` has left. A transaction can end during each wait."""
-        ctx = self._appender.ctx
-        with closing(guard):
-            is_done = False
-            while not is_done:
-                if self._validation is not None:
-                    await self._append_slow_batch(self._validation, guard.recheck)
-                    self._validation = None
-                else:
-                    await trio.lowlevel.checkpoint()
-                    guard.recheck()
-                    self._is_new_turn = True
-                    self._turn_start_ms = ctx.broker.clock.monotonic_ms()
-                is_done = self.append_inline()
-
-    def _is_turn_over(self) -> bool:
-        now_ms = self._appender.ctx.broker.clock.monotonic_ms()
-        if self._turn_start_ms is None:
-            self._turn_start_ms = now_ms
-        if self._batch_count < SMALL_REQUEST_BATCHES:
-            return now_ms > self._turn_start_ms + 1
-        return now_ms > self._turn_start_ms
-
-    def _prepare_validation(
-        self,
-        topic: TopicProduceData,
-        data: PartitionProduceData,
-        header: BatchHeader | None,
-        batch: SlowBatch,
-    ) -> Validation:
-        broker = self._appender.ctx.broker
-        log = batch.partition.log
-        validate = partial(
-            log.validate_in_thread,
-            batch.records,
-            header,
-            broker.clock.now_ms(),
-            check_cancelled=partial(broker.world.threads.pause, 0),
-        )
-        return Validation(topic, data, header, batch, validate, log.rules.decompression_limit)
-
-    async def _append_slow_batch(
-        self, validation: Validation, recheck_transaction: Callable[[], ApiError | None]
-    ) -> None:
-        appender = self._appender
-        topic = validation.topic
-        header = validation.header
-        partition, records = validation.batch
+    with closing(TransactionGuard(ctx, appender.verification)) as guard:
         try:
-            checked = await appender.ctx.run_decompression(
-                validation.validate, validation.decompression_limit
-            )
+            checked = await ctx.run_decompression(validate, partition.log.rules.decompression_limit)
         except ApiError as invalid:
-            row = appender.reject_batch(topic, partition, records, header, recheck_transaction() or invalid)
-        else:
-            transaction_error = recheck_transaction()
-            if transaction_error is None:
-                row = appender.write(topic, partition, records, header, checked)
-            else:
-                row = appender.reject_batch(topic, partition, records, header, transaction_error)
-        self._finish_batch(validation.data, row)
+            return appender.reject_batch(topic, partition, records, header, guard.recheck() or invalid)
+        transaction_error = guard.recheck()
 
-    def _finish_batch(self, data: PartitionProduceData, row: PartitionProduceResponse) -> None:
-        """Keep a batch's row, and remove its records from the request."""
-        self._rows.append(row)
-        self._batch_count += 1
-        self._appender.record_bytes += len(data.records or b"")
-        data.records = None
+    if transaction_error is not None:
+        return appender.reject_batch(topic, partition, records, header, transaction_error)
+    return appender.write(topic, partition, records, header, checked)

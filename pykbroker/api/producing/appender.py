@@ -65,7 +65,7 @@ class Appender:
         self.topics: list[TopicProduceResponse] = []
         self.pending: list[PendingAck] = []
         self.failures: list[tuple[str, PartitionProduceResponse]] = []  # with the topic name from the request
-        self.record_bytes = 0  # removed from the request by `AppendLoop`
+        self.record_bytes = 0  # removed from the request by `append_batches`
 
     def add_topic(self, topic: TopicProduceData, rows: list[PartitionProduceResponse]) -> None:
         self.topics.append(new_topic_response(topic.name, topic.topic_id, rows))

@@ -7,10 +7,9 @@ handler's own steps append the batch, and complete the response if it has an err
 
 from __future__ import annotations
 
-from collections.abc import Awaitable
 from contextlib import suppress
 
-from pykbroker.api.bound_apis import LARGE_REQUEST_BYTES, BoundApi, Cache, Encoded, ResponseBody
+from pykbroker.api.bound_apis import LARGE_REQUEST_BYTES, BoundApi, Cache, CacheResult, Encoded
 from pykbroker.api.context import Context
 from pykbroker.api.producing.acks import delay_response
 from pykbroker.api.producing.appender import Appender, SlowBatch
@@ -59,7 +58,7 @@ class CachedProduces(Cache):
         self._template: Template | None = None
         self._misses_left = 0
 
-    def respond(self, ctx: Context, body: bytes) -> ResponseBody | Awaitable[ResponseBody]:
+    def respond(self, ctx: Context, body: bytes) -> CacheResult:
         template = self._template
         bound = self.bound
         if template is None or not body.startswith(template.head):

@@ -18,9 +18,9 @@ from collections.abc import Sequence
 from contextlib import ExitStack
 from typing import TYPE_CHECKING, NamedTuple
 
-from pykbroker.api.context import Context, MaybeAwaitable
+from pykbroker.api.context import Context
+from pykbroker.api.eager import eager
 from pykbroker.api.error_codes import client_error
-from pykbroker.api.long_requests import maybe_await
 from pykbroker.core.cluster.image import ClusterImage
 from pykbroker.core.coordinator_machine import Producer
 from pykbroker.core.transactions.commands import AddPartitions, VerifyPartitions
@@ -119,32 +119,22 @@ class TransactionGuard:
         self._stack.close()
 
 
-def verify(ctx: Context, request: ProduceRequest) -> MaybeAwaitable[Verification]:
-    """Verify a request that has a transactional ID.
+@eager
+async def verify(ctx: Context, request: ProduceRequest) -> Verification:
+    """Verify a request that has a transactional ID, asking the coordinator what the producer state cannot decide.
 
     The result holds only until the next checkpoint, so the caller must append at once or use a `TransactionGuard`.
     """
-    if ctx.is_large:
-        return verify_large_request(ctx, request)
-    return verify_with_coordinator(ctx, request, Verification(ctx.broker.metadata.image, request))
-
-
-async def verify_large_request(ctx: Context, request: ProduceRequest) -> Verification:
-    verification = await ctx.run_in_thread(Verification, ctx.broker.metadata.image, request)
-    return await maybe_await(verify_with_coordinator(ctx, request, verification))
-
-
-def verify_with_coordinator(
-    ctx: Context, request: ProduceRequest, verification: Verification
-) -> MaybeAwaitable[Verification]:
-    """Complete `verification`, asking the coordinator only about what the partitions' producer state cannot decide."""
+    verification = await ctx.maybe_offload(Verification, ctx.broker.metadata.image, request)
     if len(verification.producers) > 1:
         message = "a transactional request must not contain batches of several producer IDs or epochs"
         verification.reject_all(ApiError(ErrorCode.INVALID_PRODUCER_ID_MAPPING, message))
         return verification
+
     check_producer_state(ctx, verification)
     if not verification.unverified:
         return verification
+
     (producer,) = verification.producers
     partitions = tuple(verification.unverified.values())
     transactional_id = request.transactional_id
@@ -156,9 +146,11 @@ def verify_with_coordinator(
         command = VerifyPartitions(transactional_id, producer, partitions)
     else:
         return verification
+
     result = ctx.broker.transactions.verify(command)
     if isinstance(result, PendingVerification):
-        return wait_for_coordinator(ctx, verification, result)
+        result = await ctx.run_in_task(result.wait)
+        reject_if_no_longer_open(ctx, verification)
     return apply_result(ctx, verification, result)
 
 
@@ -183,14 +175,6 @@ def check_producer_state(ctx: Context, verification: Verification) -> None:
                 ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER,
                 f"the first batch of a producer epoch must have sequence number 0, not {base_sequence}",
             )
-
-
-async def wait_for_coordinator(
-    ctx: Context, verification: Verification, pending: PendingVerification
-) -> Verification:
-    result = await pending.wait()
-    reject_if_no_longer_open(ctx, verification)
-    return apply_result(ctx, verification, result)
 
 
 def reject_if_no_longer_open(ctx: Context, verification: Verification) -> None:

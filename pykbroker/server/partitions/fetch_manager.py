@@ -6,7 +6,7 @@ from pykbroker.config.broker import BrokerConfig
 from pykbroker.core.fetch_sessions import FetchSessionCache
 from pykbroker.machine.clock import Clock
 from pykbroker.server.partitions.fetch_cache import FetchCache
-from pykbroker.server.partitions.waiters import FetchWakeupQueue
+from pykbroker.server.partitions.waiters import WakeupQueue
 
 
 class FetchManager:
@@ -18,8 +18,8 @@ class FetchManager:
             lambda: int.from_bytes(clock.random_bytes(4), "big"),
         )
         self.cache = FetchCache()
-        self.wakeup_queue = FetchWakeupQueue()
-        self.producer_queue = FetchWakeupQueue()  # Acknowledgements must not wait for slow fetches.
+        self.wakeup_queue = WakeupQueue()
+        self.producer_queue = WakeupQueue()  # Acknowledgements must not wait for slow fetches.
         self.follower_wait_ms = config.integer("replica.fetch.wait.max.ms")
         self.max_bytes = config.integer("fetch.max.bytes")
 

@@ -26,7 +26,7 @@ from pykbroker.log.state.epochs import NO_EPOCH
 from pykbroker.server.partitions.partition import Partition
 from pykbroker.server.partitions.roles import Role
 from pykbroker.server.partitions.slow_pass import SlowPass
-from pykbroker.server.partitions.waiters import FetchWaiter
+from pykbroker.server.partitions.waiters import RequestWaiter
 
 
 class Reader(NamedTuple):
@@ -86,7 +86,7 @@ class IdlePartitions:
         self.fetched_ms = now_ms
         self.activations = 0
         self.in_doubt: set[SessionPartition] = set()
-        self.waiter: FetchWaiter | None = None
+        self.waiter: RequestWaiter | None = None
         self._session = session
         self._reader = reader
         self._permissions: Hashable = None

@@ -1,10 +1,10 @@
-"""The tasks and fetches that wait for a partition, and the order in which they are woken.
+"""The tasks and requests that wait for a partition, and the order in which they are woken.
 
 One append can end the wait of thousands of fetches. Trio runs all ready tasks before it polls the sockets again, so waking
 them together would stop the broker for everyone else. A woken fetch therefore needs one of the broker's MAX_RUNNING_FETCHES
-*turns* before it reads, and queues if none is free (`FetchWakeupQueue`). Parked tasks likewise wake each other in a chain.
+*turns* before it reads, and queues if none is free (`WakeupQueue`). Parked tasks likewise wake each other in a chain.
 
-Each waiting fetch has a `FetchWaiter`, which is registered with its partitions and counts down the bytes that are missing:
+Each waiting fetch has a `RequestWaiter`, which is registered with its partitions and counts down the bytes that are missing:
 
     state       means                                          leaves it by
     WAITING     it waits for bytes or for a change             `wake` -> QUEUED
@@ -14,7 +14,8 @@ Each waiting fetch has a `FetchWaiter`, which is registered with its partitions 
                 registered
     CLOSED      it is registered nowhere
 
-`suspend` and `close` end a wait in any state.
+`suspend` and `close` end a wait in any state. A Produce request waits for its acknowledgement in the same way, but it
+counts no bytes and has a `WakeupQueue` of its own.
 
 Invariants:
 
@@ -80,7 +81,7 @@ class PartitionWaiters:
 
     def __init__(self) -> None:
         self.parked: trio.lowlevel.ParkingLot | None = None
-        self.fetches: tuple[dict[FetchWaiter, None], ...] = ({}, {}, {}, {})
+        self.fetches: tuple[dict[RequestWaiter, None], ...] = ({}, {}, {}, {})
 
     async def park(self) -> None:
         """Wait for the next `unpark`."""
@@ -122,15 +123,15 @@ class HasWaiters(Protocol):
     closed: bool
 
 
-class FetchWakeupQueue:
-    """Limits how many woken fetches of a broker read at a time, and queues the others in the order of their wakeups."""
+class WakeupQueue:
+    """Limits how many woken requests of a broker run at a time, and queues the others in the order of their wakeups."""
 
     def __init__(self) -> None:
         self._running = 0
-        self._queue: deque[FetchWaiter] = deque()
+        self._queue: deque[RequestWaiter] = deque()
 
-    def wake(self, waiter: FetchWaiter) -> bool:
-        """Return True if the waiter may run now. Otherwise queue it for a later call of `FetchWaiter.resume`."""
+    def wake(self, waiter: RequestWaiter) -> bool:
+        """Return True if the waiter may run now. Otherwise queue it for a later call of `RequestWaiter.resume`."""
         if self._running < MAX_RUNNING_FETCHES:
             self._running += 1
             return True
@@ -145,8 +146,8 @@ class FetchWakeupQueue:
         self._running -= 1
 
 
-class FetchWaiter:
-    """A fetch that waits for `missing_bytes` more bytes on any of its partitions.
+class RequestWaiter:
+    """A Fetch that waits for `missing_bytes` more bytes on any of its partitions, or a Produce that waits for a change.
 
     Always call `close` or `suspend`, or the partitions keep the waiter. Its turn ends `wait`, or calls `on_resume` if that
     is set.
@@ -168,7 +169,7 @@ class FetchWaiter:
         self,
         partitions: Collection[HasWaiters],
         missing_bytes: int,
-        wakeup_queue: FetchWakeupQueue,
+        wakeup_queue: WakeupQueue,
         isolation: int = 0,
         on_resume: Callable[[], None] | None = None,
     ) -> None:

@@ -25,6 +25,7 @@ from typing import Any
 
 from pykbroker.api.bound_apis import BoundApi, Hooks, build_error_response
 from pykbroker.api.context import Context
+from pykbroker.api.eager import eager
 from pykbroker.errors import ApiError, shorten
 from pykbroker.log.batches.validate import header_of
 from pykbroker.machine.clock import SystemClock
@@ -132,12 +133,13 @@ class Isolation:
         handle = bound.handle
         api = bound.api.name
 
-        def handle_isolated(ctx: Context, request: Any) -> Any:
+        @eager
+        async def handle_isolated(ctx: Context, request: Any) -> Any:
             current = self.current
             if current is None or ctx.client_id == OBSERVER_CLIENT_ID:
-                return handle(ctx, request)
+                return await handle(ctx, request)
             if self._admit(current, api, ctx, request):
-                return handle(ctx, request)
+                return await handle(ctx, request)
             # The batch is discarded, and acknowledged if its producer expects that.
             if not request.acks:
                 return None

@@ -23,7 +23,7 @@ import trio
 
 from pykbroker.api.bound_apis import BoundApi, Hooks
 from pykbroker.api.context import Context
-from pykbroker.api.long_requests import maybe_await
+from pykbroker.api.eager import eager
 from pykbroker.core.cluster.image import ClusterImage, TopicImage
 from pykbroker.core.cluster.topics import OFFSETS_TOPIC, is_internal
 from pykbroker.core.controller.topic_creation_rules import USE_DEFAULT, NewTopic
@@ -120,20 +120,17 @@ class RunningConsumers:
             if ctx.client_id != OBSERVER_CLIENT_ID:
                 self._fetched_by(ctx).last_cached = bound, body
 
-        async def replace_members(ctx: Context, request: Any, kept: set[str]) -> Any:
-            server: Any = ctx.broker
-            await group_contents.access(server).remove_members(
-                request.group_id, lambda each: each.member_id in kept
-            )
-            return await maybe_await(handle(ctx, request))
-
-        def handle_join(ctx: Context, request: Any) -> Any:
+        @eager
+        async def handle_join(ctx: Context, request: Any) -> Any:
             self._fetched_by(ctx)
             kept = self._members.get(request.group_id)
             is_joining = getattr(request, "member_epoch", 0) == 0
-            if not kept or request.member_id in kept or not is_joining:
-                return handle(ctx, request)
-            return replace_members(ctx, request, self._members.pop(request.group_id))
+            if kept and request.member_id not in kept and is_joining:
+                del self._members[request.group_id]
+                server: Any = ctx.broker
+                remove_members = group_contents.access(server).remove_members
+                await ctx.run_in_task(remove_members, request.group_id, lambda each: each.member_id in kept)
+            return await handle(ctx, request)
 
         def handle_heartbeat(ctx: Context, request: Any) -> Any:
             self._fetched_by(ctx)  # A member that has reconnected does not join again.

@@ -81,7 +81,7 @@ class StaleClients:
         handle = bound.handle
 
         async def replace_error(ctx: Context, request: Any) -> Any:
-            response = await call_handler(bound, ctx, request, handle)
+            response = await call_handler(handle, ctx, request)
             if request.member_epoch > 0 and response.error_code == ErrorCode.GROUP_ID_NOT_FOUND:
                 response.error_code = ErrorCode.UNKNOWN_MEMBER_ID
             return response
@@ -96,6 +96,6 @@ class StaleClients:
             for topic in request.v3_and_below_topics:
                 if topic.name in self._topics and topic.name not in known:
                     await ctx.broker.controller.topic_auto_creation.ensure(topic.name)
-            return await call_handler(bound, ctx, request, handle)
+            return await call_handler(handle, ctx, request)
 
         return recreate_topics

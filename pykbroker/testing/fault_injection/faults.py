@@ -353,10 +353,10 @@ class Faults(BrokerFaults):
             if not matching:
                 return handle(ctx, request)
             ctx.recorded.faults = tuple(fault.kind for fault in matching)
-            call_next: CallNext = partial(call_handler, bound, ctx, handle=handle)
+            call_next: CallNext = partial(call_handler, handle, ctx)
             for fault in reversed(matching):
                 call_next = partial(fault.act, ctx, bound, call_next)
-            return call_next(request)
+            return ctx.run_in_task(call_next, request)
 
         return Hooks(handle_with_faults, diverts, record, record_errors)
 

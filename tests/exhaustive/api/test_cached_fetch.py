@@ -18,6 +18,7 @@ import trio.testing
 from pykbroker.api.authorization import authorization_wrapper
 from pykbroker.api.dispatch import Dispatcher
 from pykbroker.api.fetching import cached as cached_fetch
+from pykbroker.api.fetching.reading import FetchPass
 from pykbroker.errors import ApiError
 from pykbroker.server.partitions import fetch_cache
 from pykbroker.server.partitions.follower_tracking import record_follower_fetch
@@ -365,7 +366,7 @@ def test_cache_leaves_the_unread_bytes_of_many_partitions_to_the_handler(monkeyp
         frame = encode_request(16, request_of(range(PARTITIONS), min_bytes=10_000))
         cached_response = Client(h.fast, h.nursery).send(frame)
         monkeypatch.setattr(cached_fetch, "MAX_READS", PARTITIONS - 1)
-        handler_reads = count_calls(monkeypatch, cached_fetch.FetchPass, "read_partitions")
+        handler_reads = count_calls(monkeypatch, FetchPass, "read_partitions")
         assert Client(h.fast, h.nursery).send(frame) == cached_response
         assert len(handler_reads) == 1
 

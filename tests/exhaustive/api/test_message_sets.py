@@ -13,12 +13,12 @@ from zlib import crc32
 import pytest
 import trio
 
-from pykbroker.api.long_requests import maybe_await
 from pykbroker.log.batches.old_message_formats import convert_down
 from pykbroker.log.batches.validate import AppendOrigin
 from pykbroker.server.net.memory_budget import MemoryBudget
 from tests.support.batches import records_in
 from tests.support.clocks import CountingClock
+from tests.support.handlers.handler_client import response_of
 from tests.support.handlers.storage_broker import NOW_MS, StorageBroker, batch, topic
 from wire.errors import ErrorCode
 from wire.messages.fetch import FetchPartition, FetchRequest, FetchTopic
@@ -62,7 +62,7 @@ def produce(
     request = ProduceRequest(
         acks=acks, timeout_ms=1000, topic_data=[TopicProduceData(name="t", partition_data=data)]
     )
-    (each,) = trio.run(maybe_await, broker.client.send(version, request)).responses
+    (each,) = trio.run(response_of, broker.client.send(version, request)).responses
     (row,) = each.partition_responses
     return row
 
@@ -72,7 +72,7 @@ def fetch(
 ) -> Any:
     requested = FetchPartition(partition=0, fetch_offset=offset, partition_max_bytes=limit)
     request = FetchRequest(max_bytes=total, topics=[FetchTopic(topic="t", partitions=[requested])])
-    (each,) = trio.run(maybe_await, broker.client.send(version, request)).responses
+    (each,) = trio.run(response_of, broker.client.send(version, request)).responses
     (row,) = each.partitions
     return row
 
@@ -110,7 +110,7 @@ def test_converted_records_are_charged_at_once_and_end_when_the_memory_is_crowde
     memory = broker.client.connection.memory
 
     def count_with_records() -> int:
-        response = trio.run(maybe_await, broker.client.send(2, request))
+        response = trio.run(response_of, broker.client.send(2, request))
         return sum(bool(each.partitions[0].records) for each in response.responses)
 
     assert count_with_records() == 8

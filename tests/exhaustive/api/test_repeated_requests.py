@@ -12,6 +12,7 @@ from typing import Any
 import pytest
 import trio
 
+from pykbroker.api.bound_apis import Hooks
 from pykbroker.api.context import Context
 from pykbroker.api.handlers import metadata
 from pykbroker.api.long_requests import RequestThreads
@@ -233,7 +234,12 @@ async def test_broker_that_dies_while_a_response_is_built_is_offline_in_the_next
 
 
 async def test_response_built_while_the_controller_changed_is_not_cached(tmp_path: Path) -> None:
+    def start_late(bound):
+        handle = bound.handle
+        return Hooks(lambda ctx, request: ctx.run_in_task(handle, ctx, request))
+
     server = Server(tmp_path)
+    server.dispatcher.set_wrappers(start_late)
     with closing(server):
         frame = large_metadata_frame(server)
         pending = server.dispatcher.serve(server.connect(), frame, 0, len(frame))

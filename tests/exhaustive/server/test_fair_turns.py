@@ -23,7 +23,7 @@ from pykbroker.server.net.connection import DELAYED
 from pykbroker.server.net.listener import Listener, ListenerLimits
 from pykbroker.server.net.memory_budget import MemoryBudget
 from pykbroker.server.net.tls_settings import ListenerTls
-from pykbroker.server.partitions.waiters import FetchWaiter, FetchWakeupQueue
+from pykbroker.server.partitions.waiters import RequestWaiter, WakeupQueue
 from pykbroker.testing.simulated.network import MemoryNetwork
 from pykbroker.testing.simulated.sockets import MemoryStream
 from pykbroker.testing.simulated.threads import InlineThreads
@@ -108,7 +108,7 @@ class WokenFetch(DelayedOperation):
         self.deadline = trio.current_time() + 10**6
 
     def watch(self, on_resume):
-        self.waiter = FetchWaiter((), 1, self.broker.wakeups, 0, on_resume)
+        self.waiter = RequestWaiter((), 1, self.broker.wakeups, 0, on_resume)
         self.waiter.wake()
 
     def try_complete(self):
@@ -124,7 +124,7 @@ class Broker:
         self.network = MemoryNetwork()
         self.network.tap = self._charge_send
         self.purgatory = Purgatory()
-        self.wakeups = FetchWakeupQueue()
+        self.wakeups = WakeupQueue()
         self.waits_ms = defaultdict(list)
         self.context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         TRUSTED_CA.configure_trust(self.context)

@@ -11,7 +11,7 @@ import pytest
 import trio
 import trio.testing
 
-from pykbroker.api.fetching import preparation, reading
+from pykbroker.api.context import Context
 from pykbroker.log.directories import move_switch
 from pykbroker.log.directories.log_manager import LogManager
 from pykbroker.log.log import Log
@@ -193,9 +193,7 @@ def test_small_limits_name_existing_constants() -> None:
     assert usual == segment_reader.SCAN_CHUNK_BYTES
 
 
-@pytest.mark.parametrize(
-    ("name", "module"), [("PREPARED_PER_STEP", preparation), ("PARTITIONS_PER_STEP", reading)]
-)
-async def test_small_fetch_steps_yield_although_no_time_passes(name, module) -> None:
+@pytest.mark.parametrize("name", ["PREPARED_PER_STEP", "PARTITIONS_PER_STEP"])
+async def test_small_fetch_steps_yield_although_no_time_passes(name) -> None:
     with small_limits([name]), trio.testing.assert_checkpoints():
-        await module.TimeSlice(CountingClock()).yield_if_due()
+        await Context(Mock(clock=CountingClock()), Mock()).yield_if_due()

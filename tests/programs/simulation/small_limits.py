@@ -14,6 +14,7 @@ from unittest.mock import patch
 
 import trio
 
+from pykbroker.api import context
 from pykbroker.machine.time_slice import TimeSlice
 
 # The value of each constant, and the modules in `pykbroker` that define or import it.
@@ -92,8 +93,8 @@ def small_limits(names: Collection[str]) -> Iterator[None]:
     with ExitStack() as stack:
         for module, name in targets:
             stack.enter_context(patch.object(module, name, LIMITS[name][0]))
-            if name in TIME_SLICED_STEPS:
-                stack.enter_context(patch.object(module, "TimeSlice", ExpiredTimeSlice))
+        if any(name in TIME_SLICED_STEPS for name in names):
+            stack.enter_context(patch.object(context, "TimeSlice", ExpiredTimeSlice))
         if "LARGE_BATCH_BYTES" in names and gc.isenabled():
             # A `BatchFile` deletes its file when it is collected, and the time of a collection depends on earlier runs.
             gc.disable()

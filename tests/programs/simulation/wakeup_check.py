@@ -19,7 +19,7 @@ from trio.lowlevel import Task, current_task
 from pykbroker.core.fetch_sessions import FetchSessionCache
 from pykbroker.server.partitions.partition import Partition
 from pykbroker.server.partitions.partition_reads import READ_COMMITTED
-from pykbroker.server.partitions.waiters import AWAITS_ACKS, WAITING, FetchWaiter, PartitionWaiters
+from pykbroker.server.partitions.waiters import AWAITS_ACKS, WAITING, PartitionWaiters, RequestWaiter
 from tests.programs.simulation.run_context import InvariantViolation
 from tests.support.world.cluster import Cluster
 from tests.support.world.offset_invariants import stable_offset
@@ -58,7 +58,9 @@ def checking_wakeups(cluster: Cluster) -> Iterator[None]:
     cluster.monitor.checks.append(check)
     with ExitStack() as stack:
         for name in "__init__", "rearm", "reuse":
-            stack.enter_context(patch.object(FetchWaiter, name, check.recording(getattr(FetchWaiter, name))))
+            stack.enter_context(
+                patch.object(RequestWaiter, name, check.recording(getattr(RequestWaiter, name)))
+            )
         stack.enter_context(
             patch.object(PartitionWaiters, "park", check.recording_caller(PartitionWaiters.park))
         )
@@ -71,7 +73,7 @@ class WakeupCheck:
     def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster
         # For each waiter, the readable end offset and the leadership of its partitions when it began to wait.
-        self._waiting: dict[FetchWaiter, list[tuple[Partition, int, bool]]] = {}
+        self._waiting: dict[RequestWaiter, list[tuple[Partition, int, bool]]] = {}
         self._callers: dict[Task, FrameType] = {}  # The frame from which each parked task has called `park`.
 
     def recording_caller(self, park: Callable[[PartitionWaiters], Awaitable[None]]) -> Callable[..., Any]:
@@ -88,9 +90,9 @@ class WakeupCheck:
         return wrapper
 
     def recording(self, method: Callable[..., Any]) -> Callable[..., Any]:
-        """Wrap a method with which a `FetchWaiter` begins to wait."""
+        """Wrap a method with which a `RequestWaiter` begins to wait."""
 
-        def wrapper(waiter: FetchWaiter, *arguments: Any, **options: Any) -> Any:
+        def wrapper(waiter: RequestWaiter, *arguments: Any, **options: Any) -> Any:
             result = method(waiter, *arguments, **options)
             self._waiting.pop(waiter, None)
             if waiter._missing_bytes <= 1:
@@ -102,7 +104,7 @@ class WakeupCheck:
 
         return wrapper
 
-    def _idle_partitions_of(self, waiter: FetchWaiter) -> Iterator[Partition]:
+    def _idle_partitions_of(self, waiter: RequestWaiter) -> Iterator[Partition]:
         for broker in self._cluster.alive.values():
             for session in broker.fetches.sessions._sessions.values():
                 if session.idle is not None and session.idle.waiter is waiter:

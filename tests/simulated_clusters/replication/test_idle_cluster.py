@@ -9,11 +9,12 @@ import pytest
 import trio
 
 from pykbroker.api.fetching import cached, preparation, reading, rows
+from pykbroker.api.handlers import fetch as fetch_handler
 from pykbroker.core.replication import fetch_timing
 from pykbroker.server.partitions import local_commands, replica_manager
 from pykbroker.server.partitions.follower_tracking import record_follower_fetch
 from pykbroker.server.partitions.partition import Partition
-from pykbroker.server.partitions.waiters import FetchWaiter
+from pykbroker.server.partitions.waiters import RequestWaiter
 from pykbroker.server.replication.fetch_session import FetchSessionHandler
 from pykbroker.server.replication.fetcher import ReplicaFetcher
 from tests.support.world.cluster import Cluster
@@ -29,13 +30,12 @@ async def test_idle_followers_fetch_at_most_every_five_seconds(
     await cluster.create_topic("t", 10)
     await trio.sleep(20)
     fetches = []
-    prepare = preparation.prepare
 
-    def count_fetch(fetch, partitions):
+    async def count_fetch(fetch):
         fetches.append(fetch)
-        prepare(fetch, partitions)
+        await preparation.prepare_partitions(fetch)
 
-    monkeypatch.setattr(preparation, "prepare", count_fetch)
+    monkeypatch.setattr(fetch_handler, "prepare_partitions", count_fetch)
     await trio.sleep(60)
     assert 0 < len(fetches) <= 3 * 2 * 13  # Three leaders, two followers each, one fetch every 5 s.
 
@@ -82,7 +82,7 @@ async def test_replicating_a_record_does_not_visit_the_idle_partitions(
 
     count(preparation, "record_follower_fetch", lambda *_: 1)
     count(ReplicaFetcher, "_fetch_positions", lambda _, keys: len(keys))
-    count(FetchWaiter, "add", lambda *_: 1)
+    count(RequestWaiter, "add", lambda *_: 1)
     leader, began = await cluster.leader("t"), trio.current_time()
     for _ in range(200):
         assert not (await cluster.send_batch(leader, "t", build_batch([Record(0, 0, None, b"x")]))).error_code

@@ -76,7 +76,7 @@ class LaggingCluster(Cluster):
             await self.wait_until(lambda: delivery() is not Delivery.BLOCKED)
             if delivery() is Delivery.IGNORED:
                 return bound.cls()
-            return await call_handler(bound, ctx, request, handle)
+            return await call_handler(handle, ctx, request)
 
         if bound.api.name in ("LeaderAndIsr", "UpdateMetadata", "StopReplica"):
             return deliver

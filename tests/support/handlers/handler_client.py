@@ -20,7 +20,9 @@ from typing import Any, Generic, TypeVar
 
 from pykbroker.api.bound_apis import BoundApi, Cache, Encoded, call_handler, frame_response
 from pykbroker.api.context import Context
+from pykbroker.api.delayed_operations import DelayedOperation
 from pykbroker.api.dispatch import error_response
+from pykbroker.api.eager import start
 from pykbroker.api.served_versions import APIS, Api
 from pykbroker.core.security.principals import ANONYMOUS, Principal
 from pykbroker.errors import ApiError
@@ -131,6 +133,11 @@ def minimal_broker(**attributes: Any) -> Any:
     )
 
 
+async def response_of(sent: Any) -> Any:
+    """Return the response for a result of `HandlerClient.send`, waiting for it if necessary."""
+    return await sent if isinstance(sent, Awaitable) else sent
+
+
 class HandlerClient(Generic[Broker]):
     """A client that sends its requests directly to the handlers of `broker`.
 
@@ -156,7 +163,7 @@ class HandlerClient(Generic[Broker]):
         """
         bound, context, request = self._receive(version, new_request(api, **fields))
         try:
-            response = await call_handler(bound, context, request)
+            response = await call_handler(bound.handle, context, request)
         except ApiError as error:
             response = error_response(bound, context, request, error)
         return self._respond(bound, response)
@@ -173,8 +180,8 @@ class HandlerClient(Generic[Broker]):
         bound, context, parsed = self._receive(version, request)
         response = self._offer_to_cache(bound, context, request)
         if response is None:
-            response = bound.handle(context, parsed)
-        if isinstance(response, Awaitable):
+            response = start(context, bound.handle(context, parsed))
+        if isinstance(response, Awaitable | DelayedOperation):
             return self._respond_later(bound, response)
         return self._respond(bound, response)
 
@@ -206,5 +213,7 @@ class HandlerClient(Generic[Broker]):
         body = response.body if isinstance(response, Encoded) else bound.build(response)
         return decode_response(bound.api, bound.version, frame_response(bound, CORRELATION_ID, body))
 
-    async def _respond_later(self, bound: BoundApi, pending: Awaitable[Any]) -> Any:
-        return self._respond(bound, await pending)
+    async def _respond_later(self, bound: BoundApi, pending: Awaitable[Any] | DelayedOperation[Any]) -> Any:
+        return self._respond(
+            bound, await (pending.wait() if isinstance(pending, DelayedOperation) else pending)
+        )

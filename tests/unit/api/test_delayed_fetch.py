@@ -14,7 +14,6 @@ from pykbroker.api.fetching import cached, delayed
 from pykbroker.api.fetching.cached import CachedFetches
 from pykbroker.api.fetching.delayed import must_respond
 from pykbroker.api.fetching.reading import PARTITIONS_PER_STEP
-from pykbroker.api.long_requests import maybe_await
 from pykbroker.log.batches.validate import AppendOrigin
 from pykbroker.server.partitions.waiters import MAX_RUNNING_FETCHES
 from tests.support.clocks import BusyClock
@@ -28,6 +27,7 @@ from tests.support.handlers.fetch_requests import (
     record_sizes,
     timed,
 )
+from tests.support.handlers.handler_client import response_of
 from tests.support.handlers.loop_monitor import monitor_loop
 from tests.support.handlers.storage_broker import StorageBroker, batch, topic, values
 from wire.errors import ErrorCode
@@ -209,7 +209,7 @@ async def test_consumer_with_a_backlog_waits_only_for_the_rest(
         pending = fetch(
             broker, *topics, min_bytes=size, max_bytes=limits["max_bytes"], max_wait_ms=500, **fields
         )
-        response, seconds = await timed(maybe_await(pending))
+        response, seconds = await timed(response_of(pending))
         offset += bytes(partitions_of(response)[-1].records).count(value)
         waits.append(seconds >= 0.5)
         if "session_epoch" in fields:

@@ -7,10 +7,10 @@ from pathlib import Path
 import pytest
 import trio
 
-from pykbroker.api.long_requests import maybe_await
 from pykbroker.errors import ApiError
 from pykbroker.log.batches.validate import AppendOrigin
 from pykbroker.server.partitions.record_deletion import delete_records, wait_low_watermark
+from tests.support.handlers.handler_client import response_of
 from tests.support.handlers.storage_broker import StorageBroker, batch, keyed_batch, topic, values
 from wire.errors import ErrorCode
 from wire.messages.delete_records import DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic
@@ -29,7 +29,7 @@ async def delete(
     request = DeleteRecordsRequest(
         topics=[DeleteRecordsTopic(name=name, partitions=[requested])], timeout_ms=1000
     )
-    (topic_response,) = (await maybe_await(broker.client.send(version, request))).topics
+    (topic_response,) = (await response_of(broker.client.send(version, request))).topics
     (row,) = topic_response.partitions
     assert (topic_response.name, row.partition_index) == (name, index)
     return row.error_code, row.low_watermark

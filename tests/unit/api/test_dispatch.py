@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import struct
+from collections.abc import Awaitable
 from typing import Any
 
 import pytest
@@ -10,6 +11,7 @@ import trio
 
 from pykbroker.api.bound_apis import BoundApi
 from pykbroker.api.dispatch import Dispatcher
+from pykbroker.api.eager import eager
 from pykbroker.errors import MAX_MESSAGE_CHARS, ApiError
 from pykbroker.server.net.connection import ProtocolError
 from tests.support.handlers.handler_client import (
@@ -43,7 +45,12 @@ async def dispatch(handle: Any, error_response: Any = None) -> int:
     """Dispatch FindCoordinator v0 to a substitute handler, and return the response's error code."""
     dispatcher = Dispatcher(minimal_broker())
     bound = dispatcher._bound[10, 0] = BoundApi(APIS_BY_NAME["FindCoordinator"], 0)
-    bound.handle = lambda ctx, request: handle()
+
+    async def substitute(ctx: Any, _request: Any) -> Any:
+        response = handle()
+        return await ctx.run_in_task(lambda: response) if isinstance(response, Awaitable) else response
+
+    bound.handle = substitute
     bound.error_response = error_response or bound.error_response
     result = dispatcher.serve(FakeConnection(), REQUEST, 0, len(REQUEST))
     buffers = result if isinstance(result, list) else await result
@@ -95,7 +102,11 @@ def test_invalid_utf_8_is_replaced_as_in_kafka(invalid: bytes) -> None:
     text, seen = len(invalid).to_bytes(2) + invalid, []
 
     def record(bound):
-        return lambda ctx, request: seen.extend((ctx.client_id, request.groups_names[0]))
+        @eager
+        async def handle(ctx, request):
+            seen.extend((ctx.client_id, request.groups_names[0]))
+
+        return handle
 
     frame = struct.pack(">hhi", 42, 0, 1) + text + struct.pack(">i", 1) + text
     reply = Dispatcher(minimal_broker(), record).serve(FakeConnection(), frame, 0, len(frame))

@@ -10,6 +10,7 @@ import pytest
 import trio
 import trio.testing
 
+from pykbroker.api.eager import start
 from pykbroker.api.fetching.reading import PARTITIONS_PER_STEP
 from pykbroker.errors import ApiError
 from pykbroker.log.batches.validate import AppendOrigin
@@ -295,9 +296,8 @@ def test_records_are_not_copied_into_the_response(broker: StorageBroker) -> None
 
     broker.set_topics(topic("t"))
     append_values(broker, b"x" * 10_000)
-    response = handler.handle(
-        broker.client.context(12), FetchRequest(topics=[fetch_topic("t")], max_bytes=1_000_000)
-    )
+    ctx = broker.client.context(12)
+    response = start(ctx, handler.handle(ctx, FetchRequest(topics=[fetch_topic("t")], max_bytes=1_000_000)))
     records = response.responses[0].partitions[0].records
     assert any(buffer is records for buffer in FetchResponse.build(12, response))
 

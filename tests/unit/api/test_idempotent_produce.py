@@ -9,6 +9,7 @@ import pytest
 import trio
 import trio.testing
 
+from pykbroker.api.eager import start
 from pykbroker.api.handlers.produce import handle
 from tests.support.handlers.produce_requests import idempotent_batch, only_partition, produce, request
 from tests.support.handlers.storage_broker import (
@@ -81,7 +82,7 @@ def test_batch_header_is_parsed_once(broker: StorageBroker, codec: Codec) -> Non
     ctx = broker.client.context(9)
     sys.setprofile(record_unpack)
     try:
-        result = handle(ctx, requested)
+        result = start(ctx, handle(ctx, requested))
     finally:
         sys.setprofile(None)
     assert only_partition(result).base_offset == 0

@@ -23,7 +23,7 @@ from pykbroker.server.partitions.follower_tracking import record_follower_fetch
 from pykbroker.server.partitions.partition_reads import READ_ALL, READ_COMMITTED, READ_UNCOMMITTED
 from pykbroker.server.partitions.record_deletion import delete_records, wait_low_watermark
 from pykbroker.server.partitions.roles import Role
-from pykbroker.server.partitions.waiters import FetchWaiter, FetchWakeupQueue
+from pykbroker.server.partitions.waiters import RequestWaiter, WakeupQueue
 from pykbroker.testing.simulated.disk import MemoryDisk
 from pykbroker.testing.simulated.threads import InlineThreads
 from tests.support.batches import records_in
@@ -54,7 +54,7 @@ class Wait:
     result: ErrorCode | None = None
 
 
-class RecordingWaiter(FetchWaiter):
+class RecordingWaiter(RequestWaiter):
     is_woken = False
 
     def wake(self) -> None:
@@ -288,7 +288,7 @@ class History:
 
     def park_fetch(self) -> None:
         isolation = self.rng.choice(ISOLATIONS if self.has_followers else ISOLATIONS[:2])
-        waiter = RecordingWaiter([self.partition], 1, FetchWakeupQueue(), isolation)
+        waiter = RecordingWaiter([self.partition], 1, WakeupQueue(), isolation)
         self.fetches.append(
             (waiter, isolation, self.readable_end(isolation), self.role, self.state.leader_epoch)
         )

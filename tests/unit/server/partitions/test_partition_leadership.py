@@ -18,8 +18,8 @@ from pykbroker.server.partitions.roles import Role
 from pykbroker.server.partitions.waiters import (
     MAX_RUNNING_FETCHES,
     UNPARK_BATCH_SIZE,
-    FetchWaiter,
-    FetchWakeupQueue,
+    RequestWaiter,
+    WakeupQueue,
 )
 from tests.support.handlers.loop_monitor import monitor_loop
 from tests.support.handlers.storage_broker import (
@@ -208,7 +208,7 @@ async def test_fetch_waiter_wakes_only_when_min_bytes_are_available(
 ) -> None:
     broker.set_topics(topic("t", 2))
     one, two = broker.partition("t", 0), broker.partition("t", 1)
-    waiter = FetchWaiter([one, two], 2 * len(batch()), FetchWakeupQueue())
+    waiter = RequestWaiter([one, two], 2 * len(batch()), WakeupQueue())
     append_batch(one)
     with trio.move_on_after(1) as scope:
         await waiter.wait()
@@ -221,7 +221,7 @@ async def test_fetch_waiter_wakes_only_when_min_bytes_are_available(
 
 async def test_deleting_a_topic_wakes_its_waiters(broker: StorageBroker, autojump_clock: Any) -> None:
     broker.set_topics(topic("t"))
-    waiter = FetchWaiter([broker.partition()], 1_000_000, FetchWakeupQueue())
+    waiter = RequestWaiter([broker.partition()], 1_000_000, WakeupQueue())
     broker.delete_topics("t")
     with trio.fail_after(1):
         await waiter.wait()
@@ -250,7 +250,7 @@ async def test_fetch_waiter_wakes_according_to_its_isolation_level(
     woken: list[int] = []
 
     async def wait(isolation: int) -> None:
-        waiter = FetchWaiter([partition], 1, FetchWakeupQueue(), isolation)
+        waiter = RequestWaiter([partition], 1, WakeupQueue(), isolation)
         await waiter.wait()
         waiter.close()
         woken.append(isolation)
@@ -286,12 +286,12 @@ def test_an_open_transaction_bounds_the_last_stable_offset(broker: StorageBroker
 async def test_one_append_wakes_many_fetches_a_few_at_a_time(broker: StorageBroker) -> None:
     """Otherwise Trio would run all of them before any other task."""
     broker.set_topics(topic("t"))
-    partition, wakeups = broker.partition(), FetchWakeupQueue()
-    waiters = [FetchWaiter([partition], 1, wakeups) for _ in range(100)]
-    awake: list[FetchWaiter] = []
+    partition, wakeups = broker.partition(), WakeupQueue()
+    waiters = [RequestWaiter([partition], 1, wakeups) for _ in range(100)]
+    awake: list[RequestWaiter] = []
     max_woken = 0
 
-    async def wait(waiter: FetchWaiter) -> None:
+    async def wait(waiter: RequestWaiter) -> None:
         nonlocal max_woken
         await waiter.wait()
         awake.append(waiter)
@@ -310,4 +310,4 @@ async def test_one_append_wakes_many_fetches_a_few_at_a_time(broker: StorageBrok
             await trio.lowlevel.checkpoint()
     assert set(awake) == set(waiters[10:])
     assert max_woken <= 2 * MAX_RUNNING_FETCHES  # one check can span two loop iterations
-    assert wakeups.wake(FetchWaiter([partition], 1, wakeups))  # All slots are free again.
+    assert wakeups.wake(RequestWaiter([partition], 1, wakeups))  # All slots are free again.

@@ -9,7 +9,7 @@ import trio
 import trio.testing
 
 from pykbroker.log.segments.file_pool import FilePool
-from pykbroker.server.partitions.waiters import FetchWaiter, FetchWakeupQueue
+from pykbroker.server.partitions.waiters import RequestWaiter, WakeupQueue
 from pykbroker.testing.simulated.threads import InlineThreads
 from tests.support.handlers.storage_broker import StorageBroker, append_batch, raised_code, topic, values
 from wire.errors import ErrorCode
@@ -144,7 +144,7 @@ async def test_new_leader_flushes_recovered_records_before_committing_them(broke
     partition = broker.partition()
     assert (partition.log_end_offset, partition.high_watermark) == (1, 0)
     async with trio.open_nursery() as nursery:
-        reader = FetchWaiter([partition], 1, FetchWakeupQueue())
+        reader = RequestWaiter([partition], 1, WakeupQueue())
         nursery.start_soon(broker.upkeep.run)
         await reader.wait()
         nursery.cancel_scope.cancel()

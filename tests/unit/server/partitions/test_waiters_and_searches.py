@@ -13,7 +13,7 @@ from pykbroker.log.segments import timestamp_search
 from pykbroker.log.segments.timestamp_search import TimestampSearch
 from pykbroker.server.partitions import waiters
 from pykbroker.server.partitions.offset_lookups import MAX_TIMESTAMP
-from pykbroker.server.partitions.waiters import FetchWaiter, FetchWakeupQueue, PartitionWaiters
+from pykbroker.server.partitions.waiters import PartitionWaiters, RequestWaiter, WakeupQueue
 from pykbroker.testing.simulated.disk import MemoryDisk
 from pykbroker.testing.simulated.threads import InlineThreads
 from tests.support.handlers.loop_monitor import monitor_loop
@@ -25,18 +25,18 @@ MAX_RUNNING = 2
 
 @dataclass(eq=False)
 class Fetch:
-    waiter: FetchWaiter
+    waiter: RequestWaiter
     missing_bytes: int
 
 
 def test_fetches_run_in_the_order_in_which_they_got_their_bytes(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(waiters, "MAX_RUNNING_FETCHES", MAX_RUNNING)
-    rng, queue, partition = seeded_random(1), FetchWakeupQueue(), Mock(waiters=PartitionWaiters())
+    rng, queue, partition = seeded_random(1), WakeupQueue(), Mock(waiters=PartitionWaiters())
     fetches: list[Fetch] = []
     woken: list[Fetch] = []
     for _ in range(2_000):
         if len(fetches) < 6:
-            fetches.append(Fetch(FetchWaiter([partition], 3, queue), 3))
+            fetches.append(Fetch(RequestWaiter([partition], 3, queue), 3))
         fetch, step = rng.choice(fetches), rng.choice(("append", "append", "append", "rearm", "close"))
         if step == "append":
             fetch.waiter.appended(count := rng.randint(1, 3))

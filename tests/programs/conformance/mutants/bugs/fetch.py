@@ -53,8 +53,8 @@ BUGS = (
         edits=(
             Edit(
                 DELAYED,
-                "if must_respond(first_pass.fetch, first_pass)",
-                "if first_pass.fetch.plan.session or must_respond(first_pass.fetch, first_pass)",
+                "if must_respond(fetch, fetch_pass)",
+                "if fetch.plan.session or must_respond(fetch, fetch_pass)",
             ),
         ),
     ),

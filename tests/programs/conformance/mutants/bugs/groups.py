@@ -32,7 +32,7 @@ BUGS = (
                 "    command = Heartbeat(",
                 "    from pykbroker.api.handlers.join_group import JOINED\n\n"
                 "    if JOINED.get(request.member_id, ctx.connection) is not ctx.connection:\n"
-                "        return build_response(ErrorCode.UNKNOWN_MEMBER_ID)\n"
+                "        return HeartbeatResponse(error_code=25)\n"
                 "    command = Heartbeat(",
             ),
         ),

@@ -93,15 +93,16 @@ BUGS = (
             Edit(VALIDATE, "decompress_bounded(codec, body, cpu_clock) if limit is None else None", "None"),
             Edit(
                 APPEND_LOOP,
-                "partition, records = validation.batch\n",
-                "partition, records = validation.batch\n        planned = partition.log.log_end_offset\n",
+                "partition, records = batch\n",
+                "partition, records = batch\n    planned = partition.log.log_end_offset\n",
             ),
             Edit(
                 APPEND_LOOP,
-                "row = appender.write(topic, partition, records, header, checked)\n",
+                "return appender.write(topic, partition, records, header, checked)\n",
                 "row = appender.write(topic, partition, records, header, checked)\n"
-                "                if not row.error_code:\n"
-                "                    row.base_offset = planned\n",
+                "    if not row.error_code:\n"
+                "        row.base_offset = planned\n"
+                "    return row\n",
             ),
         ),
     ),
