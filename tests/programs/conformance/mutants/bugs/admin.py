@@ -55,7 +55,7 @@ BUGS = (
                 "results = self._plan_topics(image, topics, defaults, unified)",
                 "results = self._plan_topics(\n"
                 "                    image.without_topics([each.name for each in topics if each.name in image.topics])\n"
-                "                    if validate_only\n"
+                "                    if charge is None\n"
                 "                    else image,\n"
                 "                    topics,\n"
                 "                    defaults,\n"
