@@ -34,7 +34,7 @@ START_DELAY_S = 0.3
 PAUSE_S = 0.005  # between two imports
 # The server comes first, because background tasks such as the log cleaner need it without any request.
 PACKAGES = (
-    *(f"pykbroker.{name}" for name in ("server", "api", "config", "core", "log", "text")),
+    *(f"pykbroker.{name}" for name in ("server", "api", "credentials", "config", "core", "log", "text")),
     "wire.records",
     "zk",
 )

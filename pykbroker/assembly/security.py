@@ -40,7 +40,7 @@ if TYPE_CHECKING:
     from pykbroker.server.net.certificate_reloader import CertificateReloader
     from pykbroker.server.net.connection import Service
     from pykbroker.server.net.listener import Listener
-    from pykbroker.server.net.tls_settings import ListenerTls
+    from pykbroker.server.net.listener_tls import ListenerTls
     from pykbroker.server.peers.connections import PeerNetwork
     from pykbroker.server.security.authorizer import Authorizer
     from pykbroker.server.security.connection_rates import ConnectionRateQuotas
@@ -361,7 +361,7 @@ def load_listener_tls(config: BrokerConfig, between: InterBrokerListener) -> dic
     hosts = {each.name: each.host for each in advertised_listeners(config) or broker_listeners(config)}
     for address in broker_listeners(config):
         if address.protocol.endswith("SSL"):
-            from pykbroker.server.net.tls_settings import ListenerTls  # noqa: PLC0415
+            from pykbroker.server.net.listener_tls import ListenerTls  # noqa: PLC0415
 
             listeners[address.name] = ListenerTls(
                 ListenerSettings(config, address.name),

@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from ssl import SSLContext, SSLSocket
 
     from pykbroker.client.settings import ClientSettings
-    from pykbroker.server.peers.sasl_credentials import SaslCredentials
+    from pykbroker.credentials.sasl_credentials import SaslCredentials
     from wire.typed import TypedRequest
 
 CONNECT_TIMEOUT_S = 10.0
@@ -145,7 +145,7 @@ def make_connector(settings: ClientSettings, options: ConnectionOptions = DEFAUL
 def tls_context(settings: ClientSettings) -> SSLContext:
     from ssl import VerifyMode  # noqa: PLC0415
 
-    from pykbroker.server.net.tls_settings import client_context  # noqa: PLC0415
+    from pykbroker.credentials.tls_settings import client_context  # noqa: PLC0415
 
     context = client_context(settings.as_listener_settings(), DiskFiles())
     if not settings.verifies_certificate:

@@ -17,10 +17,10 @@ from pykbroker.config.kerberos import (
 )
 from pykbroker.config.listener_settings import ListenerSettings
 from pykbroker.config.sasl_variables import JAVA_OPTIONS
+from pykbroker.credentials.kerberos_credentials import kerberos_credentials
+from pykbroker.credentials.kerberos_library import CONFIG_FILE
+from pykbroker.credentials.sasl_credentials import SaslCredentials
 from pykbroker.errors import ConfigError
-from pykbroker.server.peers.kerberos_credentials import kerberos_credentials
-from pykbroker.server.peers.kerberos_library import CONFIG_FILE
-from pykbroker.server.peers.sasl_credentials import SaslCredentials
 from pykbroker.text.files import read_text
 
 DEFAULT_SERVICE = "kafka"  # As in librdkafka and kafka-python.

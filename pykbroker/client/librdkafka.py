@@ -143,7 +143,7 @@ def security_settings(client: ClientSettings) -> dict[str, Any]:
 
 def tls_settings(client: ClientSettings) -> dict[str, Any]:
     """Convert key stores of any type to PEM. Our own client has already validated them."""
-    from pykbroker.server.net.tls_settings import read_key_store, read_trust_store  # noqa: PLC0415
+    from pykbroker.credentials.tls_settings import read_key_store, read_trust_store  # noqa: PLC0415
     from pykbroker.tls.cipher_suites import openssl_name  # noqa: PLC0415
     from pykbroker.tls.keystores import to_pem  # noqa: PLC0415
 
@@ -184,8 +184,8 @@ def fetch_token(client: ClientSettings) -> Token:
     """Fetch a token from the provider, or create an unsigned one. Raise ConfigError or OSError."""
     import trio  # noqa: PLC0415
 
+    from pykbroker.credentials import oauth_tokens  # noqa: PLC0415
     from pykbroker.machine.world import real_world  # noqa: PLC0415
-    from pykbroker.server.peers import oauth_tokens  # noqa: PLC0415
 
     settings = client.as_listener_settings()
     options = oauth_tokens.unsigned_token_options(settings)

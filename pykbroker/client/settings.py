@@ -36,8 +36,8 @@ from pykbroker.text.paths import parse_path
 from pykbroker.text.words import closest_name, strip_quotes
 
 if TYPE_CHECKING:
+    from pykbroker.credentials.sasl_credentials import SaslCredentials
     from pykbroker.machine.clock import Clock
-    from pykbroker.server.peers.sasl_credentials import SaslCredentials
 
 FILE_SETTINGS = {
     "ssl.certificate.location": "ssl.keystore.certificate.chain",
@@ -121,11 +121,11 @@ class ClientSettings:
         """Return the SASL credentials, or None if the protocol does not use SASL."""
         if not self.protocol.startswith("SASL"):
             return None
-        from pykbroker.server.peers.sasl_credentials import credentials_from_jaas, password_credentials  # noqa: PLC0415
+        from pykbroker.credentials.sasl_credentials import credentials_from_jaas, password_credentials  # noqa: PLC0415
 
         if self.mechanism == "OAUTHBEARER":
+            from pykbroker.credentials.oauth_tokens import oauth_credentials  # noqa: PLC0415
             from pykbroker.machine.world import real_world  # noqa: PLC0415
-            from pykbroker.server.peers.oauth_tokens import oauth_credentials  # noqa: PLC0415
 
             return oauth_credentials(self.as_listener_settings(), real_world(), self.provider_tls_options)
         if self.mechanism == "GSSAPI":

@@ -26,7 +26,7 @@ from pykbroker.program_log import get_logger
 from pykbroker.server.net.binding import bind_option
 from pykbroker.server.net.certificate_checks import validity_problem
 from pykbroker.server.net.certificate_reloader import CertificateReloader
-from pykbroker.server.net.tls_settings import ListenerTls
+from pykbroker.server.net.listener_tls import ListenerTls
 from pykbroker.text.addresses import bracket_host, split_address
 from pykbroker.web.host_check import HostCheck
 

@@ -18,7 +18,7 @@ from pykbroker.machine.network import ListeningSocket
 from pykbroker.program_log import get_logger
 
 if TYPE_CHECKING:
-    from pykbroker.server.net.tls_settings import ListenerTls
+    from pykbroker.server.net.listener_tls import ListenerTls
 
 logger = get_logger(__name__)
 

@@ -16,7 +16,7 @@ from threading import RLock
 from pykbroker.config.jaas import KERBEROS_MODULE, quote_value
 from pykbroker.config.jvm_options import KRB5_PROPERTY
 from pykbroker.config.kerberos import SERVICE_NAME
-from pykbroker.server.peers.kerberos_library import CONFIG_FILE
+from pykbroker.credentials.kerberos_library import CONFIG_FILE
 from pykbroker.testing.kdc import HOST, Kdc
 
 REALM = "PYKBROKER.TEST"

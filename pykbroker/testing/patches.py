@@ -32,6 +32,7 @@ BROKER_PACKAGES = (
     "client",
     "config",
     "core",
+    "credentials",
     "log",
     "machine",
     "metrics",

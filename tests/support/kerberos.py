@@ -12,8 +12,8 @@ from contextlib import closing
 
 import pytest
 
+from pykbroker.credentials.kerberos_library import missing_library
 from pykbroker.errors import StartError
-from pykbroker.server.peers.kerberos_library import missing_library
 from pykbroker.testing.kdc import Kdc, find_programs
 from tests.support.processes.socket_client import SocketClient
 

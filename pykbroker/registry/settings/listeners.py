@@ -6,10 +6,11 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from pykbroker.config.broker import BrokerConfig
 from pykbroker.config.listener_settings import ListenerSettings
+from pykbroker.credentials.tls_settings import client_context, read_key_store
 from pykbroker.machine.files import DiskFiles
 from pykbroker.registry.registry import HttpListener
 from pykbroker.registry.settings.properties import Properties
-from pykbroker.server.net.tls_settings import ListenerTls, client_context, read_key_store
+from pykbroker.server.net.listener_tls import ListenerTls
 from pykbroker.text.addresses import MAX_PORT, split_address
 from pykbroker.web.web_server import ServerTls
 

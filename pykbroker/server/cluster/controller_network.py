@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from pykbroker.machine.poller import Poller
     from pykbroker.machine.transport import Transport
     from pykbroker.machine.world import World
-    from pykbroker.server.net.tls_settings import ListenerTls
+    from pykbroker.server.net.listener_tls import ListenerTls
     from zk.tree import Tree
 
 logger = get_logger(__name__)

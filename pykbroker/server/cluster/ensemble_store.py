@@ -25,6 +25,7 @@ import trio
 from pykbroker.config.tables import BROKER
 from pykbroker.config.values import TypedValues, Value
 from pykbroker.core.cluster import znodes
+from pykbroker.credentials.tls_settings import client_context
 from pykbroker.errors import ConfigError, ExitCode, StartError, StartInterrupted
 from pykbroker.log.directories.metadata_copy import ChangeCount
 from pykbroker.program_log import get_logger
@@ -33,7 +34,6 @@ from pykbroker.server.cluster.broker_stores import BrokerStore
 from pykbroker.server.cluster.quorum_status import LeaderQuery, NoLeader, QuorumStatus
 from pykbroker.server.cluster.saved_session import load_session, save_session
 from pykbroker.server.cluster.store_identity import CheckedConnector
-from pykbroker.server.net.tls_settings import client_context
 from zk.client import ClientStore, parse_connect, with_tls
 from zk.client_session import SessionCredentials
 from zk.data import KeeperState, Stat

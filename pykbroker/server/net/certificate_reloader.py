@@ -20,7 +20,7 @@ from pykbroker.errors import ConfigError
 from pykbroker.machine.clock import SystemClock
 from pykbroker.machine.threads import Threads
 from pykbroker.program_log import get_logger
-from pykbroker.server.net.tls_settings import ListenerTls, RefusedCertificates
+from pykbroker.server.net.listener_tls import ListenerTls, RefusedCertificates
 from pykbroker.tls.certificates import format_time
 
 if TYPE_CHECKING:

@@ -33,7 +33,7 @@ MAX_LINES_PER_HOST = 10
 
 
 class TlsProvider(Protocol):
-    """A listener's TLS configuration (tls_settings.py)."""
+    """A listener's TLS configuration (listener_tls.py)."""
 
     @property
     def context(self) -> ssl.SSLContext:

@@ -10,11 +10,11 @@ import trio
 
 from pykbroker.config.kerberos import read_login
 from pykbroker.core.security.sasl_clients import SaslClient, ServerVerificationError
+from pykbroker.credentials.kerberos_credentials import kerberos_credentials
+from pykbroker.credentials.oauth_tokens import oauth_credentials
+from pykbroker.credentials.sasl_credentials import SaslCredentials, credentials_from_jaas
 from pykbroker.machine.threads import run_abandonable
-from pykbroker.server.peers.kerberos_credentials import kerberos_credentials
-from pykbroker.server.peers.oauth_tokens import oauth_credentials
 from pykbroker.server.peers.peer import Peer, PeerRequest, Unreachable
-from pykbroker.server.peers.sasl_credentials import SaslCredentials, credentials_from_jaas
 from wire.messages.sasl_authenticate import SaslAuthenticateRequest, SaslAuthenticateResponse
 from wire.messages.sasl_handshake import SaslHandshakeRequest, SaslHandshakeResponse
 

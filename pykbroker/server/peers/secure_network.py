@@ -14,12 +14,12 @@ from typing import TYPE_CHECKING
 import trio
 
 from pykbroker.config.listener_settings import ListenerSettings
+from pykbroker.credentials.tls_settings import client_context
 from pykbroker.errors import ConfigError
 from pykbroker.machine.poller import Poller
 from pykbroker.machine.transport import Transport
 from pykbroker.machine.transport_stream import TransportStream
 from pykbroker.machine.world import World
-from pykbroker.server.net.tls_settings import client_context
 from pykbroker.server.peers.peer import Unreachable
 from pykbroker.server.peers.sasl_authentication import authenticate, inter_broker_credentials
 from pykbroker.server.peers.sasl_session import SaslSession, SessionStream, SessionTransport

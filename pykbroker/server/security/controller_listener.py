@@ -31,7 +31,7 @@ if TYPE_CHECKING:
     from pykbroker.machine.poller import Poller
     from pykbroker.machine.transport import Buffer, FileRegion, Transport
     from pykbroker.machine.world import World
-    from pykbroker.server.net.tls_settings import ListenerTls
+    from pykbroker.server.net.listener_tls import ListenerTls
     from pykbroker.server.security.controller_access import ControllerAccess
     from pykbroker.server.security.enabled_mechanisms import EnabledMechanisms
 

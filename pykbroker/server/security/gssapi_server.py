@@ -1,4 +1,4 @@
-"""The server side of SASL/GSSAPI. server/peers/gssapi_common.py shows the exchange.
+"""The server side of SASL/GSSAPI. credentials/gssapi_common.py shows the exchange.
 
 Accepting a ticket needs no KDC. It reads the keytab, so a replaced keytab applies at once, and it records the
 authenticator in the Kerberos library's replay cache, which is a file. The other steps only compute a checksum.
@@ -17,9 +17,7 @@ from gssapi import raw
 
 from pykbroker.config.kerberos import ANY_PRINCIPAL, KerberosLogin
 from pykbroker.core.security.principals import Principal
-from pykbroker.errors import shorten
-from pykbroker.program_log import get_logger
-from pykbroker.server.peers.gssapi_common import (
+from pykbroker.credentials.gssapi_common import (
     KERBEROS,
     LAYER_MESSAGE,
     NO_SECURITY_LAYER,
@@ -28,6 +26,8 @@ from pykbroker.server.peers.gssapi_common import (
     display_name,
     principal_name,
 )
+from pykbroker.errors import shorten
+from pykbroker.program_log import get_logger
 from pykbroker.server.security.mechanisms import AsyncStep, SaslAuthenticationError, SaslSuccess
 
 if TYPE_CHECKING:

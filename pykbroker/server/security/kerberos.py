@@ -14,10 +14,10 @@ from pykbroker.config.kerberos import (
     warn_about_ignored_option,
 )
 from pykbroker.core.security.kerberos_names import ShortNamer
+from pykbroker.credentials.kerberos_library import CONFIG_FILE, load_library, require_readable
 from pykbroker.errors import ConfigError
 from pykbroker.machine.kerberos_replay_cache import replay_cache_problem
 from pykbroker.program_log import get_logger
-from pykbroker.server.peers.kerberos_library import CONFIG_FILE, load_library, require_readable
 from pykbroker.server.security.mechanisms import (
     MECHANISMS,
     MechanismContext,

@@ -26,10 +26,10 @@ from pykbroker.config.jaas import OAUTH_MODULE, login_options
 from pykbroker.core.security import unsecured_tokens
 from pykbroker.core.security.jwts import ClaimRules, InvalidToken, Jwt, parse_jwt, validate_claims
 from pykbroker.core.security.principals import Principal
+from pykbroker.credentials.provider_tls import provider_tls
 from pykbroker.errors import ConfigError
 from pykbroker.installation.install_commands import extra_install_command
 from pykbroker.program_log import get_logger
-from pykbroker.server.peers.provider_tls import provider_tls
 from pykbroker.server.security.jwks import ALGORITHMS, JwksCache, RefreshPolicy
 from pykbroker.server.security.mechanisms import (
     AsyncStep,

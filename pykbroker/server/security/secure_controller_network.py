@@ -13,11 +13,12 @@ from typing import TYPE_CHECKING
 import trio
 
 from pykbroker.config.listener_settings import ListenerSettings
+from pykbroker.credentials.tls_settings import Stores, client_context_from, new_context
 from pykbroker.machine.files import DiskFiles
 from pykbroker.machine.transport_stream import TransportStream
 from pykbroker.server.cluster.controller_network import ControllerNetwork
 from pykbroker.server.net.certificate_reloader import CertificateReloader
-from pykbroker.server.net.tls_settings import ListenerTls, Stores, client_context_from, new_context
+from pykbroker.server.net.listener_tls import ListenerTls
 from pykbroker.server.peers.secure_network import SecureNetwork, no_poller
 from pykbroker.server.security.controller_access import ControllerAccess, own_scram_users
 from pykbroker.server.security.controller_listener import SecureControllerListener

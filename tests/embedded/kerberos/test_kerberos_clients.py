@@ -236,7 +236,7 @@ def test_only_clients_without_a_ticket_need_the_kdc(own_kdc):
 RENEWAL = """
 import os, pathlib, sys
 from pykbroker.config.kerberos import KerberosLogin
-from pykbroker.server.peers.gssapi_client import Tickets
+from pykbroker.credentials.gssapi_client import Tickets
 
 tickets = Tickets(KerberosLogin("alice", sys.argv[1], service="kafka"))
 for seconds in (0, 10, 280):  # The KDC tolerates a clock skew of 300 s.

@@ -21,8 +21,8 @@ from pykbroker.machine.files import DiskFiles
 from pykbroker.server.net import response_queue
 from pykbroker.server.net.connection import DELAYED
 from pykbroker.server.net.listener import Listener, ListenerLimits
+from pykbroker.server.net.listener_tls import ListenerTls
 from pykbroker.server.net.memory_budget import MemoryBudget
-from pykbroker.server.net.tls_settings import ListenerTls
 from pykbroker.server.partitions.waiters import RequestWaiter, WakeupQueue
 from pykbroker.testing.simulated.network import MemoryNetwork
 from pykbroker.testing.simulated.sockets import MemoryStream

@@ -152,7 +152,7 @@ ELSEWHERE = "backports", "compression", "wire.check"  # The last one is only for
 ELSEWHERE += "pykbroker.windows", "pykbroker.machine.task_poller"  # for other systems
 # A broker whose settings ask for these has them since its start, and no other needs them.
 ELSEWHERE += "cryptography.hazmat.primitives.serialization", "http.client", "jwt", "jwt.algorithms"
-ELSEWHERE += "pykbroker.server.peers.gssapi_client", "pykbroker.server.security.gssapi_server"
+ELSEWHERE += "pykbroker.credentials.gssapi_client", "pykbroker.server.security.gssapi_server"
 ELSEWHERE += ("cryptography",)  # loaded with a certificate that has the subject of its CA
 ELSEWHERE += ("zlib_ng",)  # loaded by import_codecs
 ELSEWHERE += ("crc32c",)  # loaded by the first checksum, which import_remaining computes

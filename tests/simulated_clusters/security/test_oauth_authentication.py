@@ -12,9 +12,9 @@ import trio
 from pykbroker.config.broker import BrokerConfig
 from pykbroker.config.listener_settings import ListenerSettings
 from pykbroker.core.security.tokens import password_of
+from pykbroker.credentials.sasl_credentials import SaslCredentials, password_credentials
 from pykbroker.server.peers.peer import Unreachable
 from pykbroker.server.peers.sasl_authentication import authenticate, inter_broker_credentials
-from pykbroker.server.peers.sasl_credentials import SaslCredentials, password_credentials
 from pykbroker.testing.simulated.client import Client
 from pykbroker.testing.simulated.world import MemoryWorld
 from tests.support.identity_provider import AUDIENCE, ISSUER, TOKEN_LIFETIME_S, IdentityProvider

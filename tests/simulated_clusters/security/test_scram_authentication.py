@@ -11,9 +11,9 @@ import trio
 
 from pykbroker.config.jaas import PLAIN_MODULE
 from pykbroker.core.security.scram import stored_credential
+from pykbroker.credentials.sasl_credentials import password_credentials
 from pykbroker.server.peers.peer import Unreachable
 from pykbroker.server.peers.sasl_authentication import authenticate
-from pykbroker.server.peers.sasl_credentials import password_credentials
 from pykbroker.testing.simulated.client import Client
 from tests.support.world.cluster import Cluster
 from tests.support.world.decorators import on_cluster

@@ -13,7 +13,7 @@ from pykbroker.config.inter_broker import InterBrokerListener, inter_broker_list
 from pykbroker.config.listener_settings import ListenerSettings
 from pykbroker.errors import ConfigError
 from pykbroker.machine.files import DiskFiles
-from pykbroker.server.net.tls_settings import ListenerTls
+from pykbroker.server.net.listener_tls import ListenerTls
 from pykbroker.server.peers.peer import Unreachable
 from pykbroker.server.peers.secure_network import SecureNetwork
 from pykbroker.testing.simulated.world import MemoryWorld

@@ -16,8 +16,8 @@ from pykbroker.config.listener_settings import ListenerSettings
 from pykbroker.core.security.principals import Principal
 from pykbroker.machine.files import DiskFiles
 from pykbroker.server.net.listener import Listener, ListenerLimits
+from pykbroker.server.net.listener_tls import ListenerTls
 from pykbroker.server.net.memory_budget import MemoryBudget
-from pykbroker.server.net.tls_settings import ListenerTls
 from pykbroker.testing.clock import VirtualClock
 from pykbroker.testing.simulated.network import MemoryNetwork
 from pykbroker.testing.simulated.threads import InlineThreads

@@ -8,7 +8,7 @@ from contextlib import suppress
 from pykbroker.config.broker import BrokerConfig
 from pykbroker.config.listener_settings import ListenerSettings
 from pykbroker.machine.files import DiskFiles
-from pykbroker.server.net.tls_settings import ListenerTls
+from pykbroker.server.net.listener_tls import ListenerTls
 
 
 def listener_tls(**settings: str) -> ListenerTls:

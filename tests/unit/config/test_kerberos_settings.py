@@ -13,9 +13,9 @@ from pykbroker.config.jaas import KERBEROS_MODULE
 from pykbroker.config.kerberos import KerberosLogin, read_login
 from pykbroker.config.listener_settings import ListenerSettings
 from pykbroker.config.loading import load
+from pykbroker.credentials.kerberos_credentials import kerberos_credentials
 from pykbroker.errors import ConfigError
 from pykbroker.machine.clock import SystemClock
-from pykbroker.server.peers.kerberos_credentials import kerberos_credentials
 from tests.support.handlers.sasl_listener import SaslListener
 
 KEYTAB = 'useKeyTab=true keyTab="/k" principal="kafka/b0"'

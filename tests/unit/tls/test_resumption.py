@@ -15,7 +15,7 @@ from pykbroker.config.broker import BrokerConfig
 from pykbroker.config.listener_settings import ListenerSettings
 from pykbroker.machine.files import DiskFiles
 from pykbroker.server.net.handshakes import explain_handshake_error
-from pykbroker.server.net.tls_settings import ListenerTls
+from pykbroker.server.net.listener_tls import ListenerTls
 from pykbroker.tls import resumption
 from tests.support.certificates import ALWAYS, IS_CA, hosts, issue
 from tests.support.waiting import DEADLINE_S

@@ -12,9 +12,9 @@ import pytest
 import trio
 import trustme
 
+from pykbroker.credentials.provider_tls import provider_tls
 from pykbroker.errors import ConfigError
 from pykbroker.machine.world import World, real_world
-from pykbroker.server.peers.provider_tls import provider_tls
 from pykbroker.web import url_fetch
 from pykbroker.web.url_fetch import DocumentUrl, fetch_document, parse_body, parse_url
 from tests.support.seeds import seeded_world

@@ -15,7 +15,7 @@ from pykbroker.config.listener_settings import ListenerSettings
 from pykbroker.machine.clock import SystemClock
 from pykbroker.machine.files import DiskFiles
 from pykbroker.server.net.certificate_reloader import CHECK_INTERVAL_S, DAY_S, CertificateReloader
-from pykbroker.server.net.tls_settings import ListenerTls, RefusedCertificates
+from pykbroker.server.net.listener_tls import ListenerTls, RefusedCertificates
 from pykbroker.testing.simulated.threads import InlineThreads
 from tests.support.certificates import FUTURE, IS_CA, PAST, hosts, issue
 from tests.support.handlers.tls_listener import run_on_virtual_time

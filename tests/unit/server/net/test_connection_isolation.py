@@ -24,9 +24,9 @@ from pykbroker.machine.world import World
 from pykbroker.server.net import pending_connections
 from pykbroker.server.net.connection import DELAYED
 from pykbroker.server.net.listener import Listener, ListenerLimits
+from pykbroker.server.net.listener_tls import ListenerTls
 from pykbroker.server.net.memory_budget import MemoryBudget
 from pykbroker.server.net.stalls import STALL_MS
-from pykbroker.server.net.tls_settings import ListenerTls
 from pykbroker.server.security.controller_listener import SecureControllerListener
 from pykbroker.testing.simulated.network import MemoryNetwork, MemoryPoller
 from pykbroker.testing.simulated.sockets import MemoryStream, os_error

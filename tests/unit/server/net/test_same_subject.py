@@ -12,7 +12,7 @@ from pykbroker.config.broker import BrokerConfig
 from pykbroker.config.listener_settings import ListenerSettings
 from pykbroker.machine.files import DiskFiles
 from pykbroker.server.net.certificate_checks import handshake_error
-from pykbroker.server.net.tls_settings import ListenerTls
+from pykbroker.server.net.listener_tls import ListenerTls
 from pykbroker.tls.certificate_errors import describe_rejection
 from pykbroker.tls.keystores import load_identity, read_pem_identity
 from pykbroker.tls.same_subject import SameSubjectContext

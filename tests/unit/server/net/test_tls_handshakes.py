@@ -20,7 +20,7 @@ from pykbroker.machine.files import DiskFiles
 from pykbroker.server.net import pending_connections
 from pykbroker.server.net.certificate_reloader import CHECK_INTERVAL_S, CertificateReloader
 from pykbroker.server.net.connection import Connection
-from pykbroker.server.net.tls_settings import ListenerTls
+from pykbroker.server.net.listener_tls import ListenerTls
 from pykbroker.testing.simulated.threads import InlineThreads
 from tests.support.handlers.memory_transport import EchoService, frame
 from tests.support.handlers.tls_listener import (

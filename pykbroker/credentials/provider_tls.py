@@ -14,9 +14,9 @@ from pykbroker.config.broker import BrokerConfig
 from pykbroker.config.listener_settings import ListenerSettings
 from pykbroker.config.refused_settings import refusal_reason
 from pykbroker.config.tables import BROKER
+from pykbroker.credentials.tls_settings import client_context
 from pykbroker.errors import ConfigError
 from pykbroker.machine.files import DiskFiles
-from pykbroker.server.net.tls_settings import client_context
 
 if TYPE_CHECKING:
     from ssl import SSLContext

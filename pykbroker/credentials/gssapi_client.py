@@ -16,7 +16,7 @@ from gssapi import raw
 
 from pykbroker.config.kerberos import KerberosLogin
 from pykbroker.core.security.sasl_clients import CredentialsUnavailable, ServerVerificationError
-from pykbroker.server.peers.gssapi_common import (
+from pykbroker.credentials.gssapi_common import (
     KERBEROS,
     LAYER_MESSAGE,
     NO_SECURITY_LAYER,

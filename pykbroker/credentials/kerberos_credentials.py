@@ -12,9 +12,9 @@ from pykbroker.config.kerberos import (
     SERVICE_NAME,
     KerberosLogin,
 )
+from pykbroker.credentials.kerberos_library import CONFIG_FILE, load_library, require_readable
+from pykbroker.credentials.sasl_credentials import SaslCredentials
 from pykbroker.errors import ConfigError
-from pykbroker.server.peers.kerberos_library import CONFIG_FILE, load_library, require_readable
-from pykbroker.server.peers.sasl_credentials import SaslCredentials
 
 if TYPE_CHECKING:
     from pykbroker.config.listener_settings import ListenerSettings
@@ -33,7 +33,7 @@ def kerberos_credentials(settings: ListenerSettings, login: KerberosLogin | None
     if login.keytab and not login.uses_ticket_cache:
         require_readable(settings.name(JAAS), "[hidden]", login.keytab)
     load_library("sasl.mechanism", settings.config.text(CONFIG_FILE))
-    from pykbroker.server.peers.gssapi_client import Tickets  # noqa: PLC0415
+    from pykbroker.credentials.gssapi_client import Tickets  # noqa: PLC0415
 
     tickets = Tickets(login)
     return SaslCredentials(MECHANISM, tickets.create_client, tickets.forget_service_tickets)

@@ -23,9 +23,9 @@ from pykbroker.config.jaas import OAUTH_MODULE, login_options
 from pykbroker.core.security.jwts import InvalidToken, parse_jwt, time_claim
 from pykbroker.core.security.sasl_clients import CredentialsUnavailable
 from pykbroker.core.security.unsecured_tokens import create_token, extensions_of, has_unsecured_options
+from pykbroker.credentials.provider_tls import provider_tls
+from pykbroker.credentials.sasl_credentials import SaslCredentials
 from pykbroker.errors import ConfigError
-from pykbroker.server.peers.provider_tls import provider_tls
-from pykbroker.server.peers.sasl_credentials import SaslCredentials
 from pykbroker.web.url_fetch import (
     FETCH_TIMEOUT_S,
     DocumentUrl,
