@@ -1,8 +1,8 @@
 """The build hook that adds the C extension, the conformance suite, the manual and the Git commit to the wheel.
 
-The extension (pykbroker/installation/compiling.py) is optional: without a C compiler, or if it fails, the wheel contains
-plain Python. PYKBROKER_COMPILED=1 turns both cases into errors, for wheels that are distributed, and PYKBROKER_PLAIN=1 skips
-the build. An editable install puts the extension into the checkout, unless it already has a current one.
+The extension (pykbroker/base/installation/compiling.py) is optional: without a C compiler, or if it fails, the wheel
+contains plain Python. PYKBROKER_COMPILED=1 turns both cases into errors, for wheels that are distributed, and
+PYKBROKER_PLAIN=1 skips the build. An editable install puts the extension into the checkout, unless it has a current one.
 
 compat-tests/ becomes the package `pykbroker_conformance`, so that `pykbroker conformance` works without a checkout. In an
 editable install, that package is a stub whose `__path__` points to the checkout. The manual is copied to
@@ -128,7 +128,7 @@ class WheelContents(BuildHookInterface):
         return import_module(name)
 
     def _import_compiling(self) -> ModuleType:
-        return self._import("pykbroker.installation.compiling")
+        return self._import("pykbroker.base.installation.compiling")
 
     def _copy_manual(self) -> dict[str, str]:
         """Copy docs/ and the other pages of its index to one directory, and map that to its path in the package.
@@ -139,14 +139,14 @@ class WheelContents(BuildHookInterface):
         shutil.copytree(
             Path(self.root, "docs"), manual / "docs", ignore=shutil.ignore_patterns("__pycache__", "conf.py")
         )
-        for page in self._import("pykbroker.installation.manual_pages").PAGES_OUTSIDE_DOCS.values():
+        for page in self._import("pykbroker.base.installation.manual_pages").PAGES_OUTSIDE_DOCS.values():
             (manual / page).parent.mkdir(exist_ok=True)
             shutil.copy(Path(self.root, page), manual / page)
         return {str(manual): "pykbroker/manual"}
 
     def _write_commit(self) -> dict[str, str]:
         """Write the commit to a file, and map that to its path in the package. An unknown commit gets no file."""
-        source = self._import("pykbroker.installation.source_commit")
+        source = self._import("pykbroker.base.installation.source_commit")
         commit = source.source_commit(Path(self.root))
         if commit is None or Path(self.root, source.COMMIT_FILE).exists():  # An unpacked sdist has the file.
             return {}

@@ -21,13 +21,13 @@ from pathlib import Path
 import trio
 from procfs import CpuMeter
 
+from pykbroker.base.machine.world import real_world
 from pykbroker.core.cluster.placement import partition_of
 from pykbroker.core.coordinator_machine import Producer
 from pykbroker.core.groups.records import OffsetRecord, StoredOffset, encode_offset
 from pykbroker.core.transactions import records
 from pykbroker.core.transactions.records import Transaction
 from pykbroker.core.transactions.states import TxnState
-from pykbroker.machine.world import real_world
 from pykbroker.server.upkeep.log_cleaner import MAX_INTERNAL_ACTIVE_BYTES
 from pykbroker.testing.simulated.client import Client
 from pykbroker_conformance.harness.process import PykbrokerProcess

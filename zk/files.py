@@ -1,6 +1,6 @@
 """The file system interface of a store, and the names in its directory.
 
-`Files` is a subset of the broker's interface (pykbroker/machine/files.py), so one real or simulated disk serves both.
+`Files` is a subset of the broker's interface (pykbroker/base/machine/files.py), so one real or simulated disk serves both.
 Nothing is buffered: data survives a process crash once `pwritev` returns, and a power failure once `fsync` returns.
 """
 

@@ -3,7 +3,7 @@
 `PolledTransport` is a socket that one poller watches together with all others, so a request needs no task switch.
 `StreamTransport` wraps any Trio stream, such as TLS or an in-memory stream, with one task that reads and one that writes.
 
-`Socket`, `Port` and `Poller` are the parts of the broker's network interfaces (pykbroker/machine) that this package uses.
+`Socket`, `Port` and `Poller` are the parts of the network interfaces in pykbroker/base/machine that this package uses.
 """
 
 from __future__ import annotations

@@ -10,7 +10,7 @@ import subprocess
 import sys
 from collections.abc import Sequence
 
-from pykbroker.processes.programs import NEW_PROCESS_GROUP
+from pykbroker.base.processes.programs import NEW_PROCESS_GROUP
 from pykbroker_conformance.faults import relay
 from pykbroker_conformance.faults.clients import CLIENT_ID
 

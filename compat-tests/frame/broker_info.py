@@ -9,8 +9,8 @@ from functools import cached_property
 from pathlib import Path
 from typing import Any
 
+from pykbroker.base.text.json_text import parse_json
 from pykbroker.client.settings import ClientSettings
-from pykbroker.text.json_text import parse_json
 from pykbroker_conformance.frame.connection import Connection, Connector, InvalidResponse
 from pykbroker_conformance.frame.exchanges import Trace
 from pykbroker_conformance.frame.report.rerun import without_secrets

@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import IO, NamedTuple
 
-from pykbroker.processes.programs import ProcessGroup, split_command
+from pykbroker.base.processes.programs import ProcessGroup, split_command
 from pykbroker_conformance.harness import rawwire
 from pykbroker_conformance.harness.process import BrokerProcess, StartFailed, free_port
 

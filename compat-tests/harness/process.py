@@ -27,7 +27,7 @@ from importlib import metadata
 from pathlib import Path
 from typing import IO, Any
 
-from pykbroker.processes.programs import NEW_PROCESS_GROUP
+from pykbroker.base.processes.programs import NEW_PROCESS_GROUP
 from pykbroker_conformance.harness import rawwire
 
 
@@ -94,7 +94,7 @@ def pass_descriptor(fd: int) -> tuple[int, dict[str, Any]]:
 
 
 if sys.platform == "win32":
-    from pykbroker.windows.stop_signals import ENDS_WITH_STDIN
+    from pykbroker.base.windows.stop_signals import ENDS_WITH_STDIN
 
     def shutdown_popen_arguments(environ: Mapping[str, str]) -> dict[str, Any]:
         return {"stdin": subprocess.PIPE, "env": {**environ, ENDS_WITH_STDIN: "1"}}
@@ -323,7 +323,7 @@ class PykbrokerProcess(BrokerProcess):
         all_listeners = {"PLAINTEXT": self.bootstrap or "127.0.0.1:0", **self.listeners}
         settings = {"listeners": ",".join(f"{name}://{address}" for name, address in all_listeners.items())}
         if any(name.endswith("SSL") for name in self.protocols):
-            from pykbroker.tls.dev_certificates import create_certificates  # Requires `cryptography`.
+            from pykbroker.base.tls.dev_certificates import create_certificates  # Requires `cryptography`.
 
             generated = create_certificates(str(self.certificates))
             self.ca_file = generated.ca

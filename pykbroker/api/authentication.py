@@ -35,9 +35,9 @@ from pykbroker.api.context import Context, Handler
 from pykbroker.api.dispatch import Dispatcher
 from pykbroker.api.dispatchers import new_dispatcher
 from pykbroker.api.eager import eager
+from pykbroker.base.machine.transport import Buffer
 from pykbroker.config.listeners import listener_protocol
 from pykbroker.errors import ApiError, shorten
-from pykbroker.machine.transport import Buffer
 from pykbroker.server.net.connection import DELAYED, Connection, ProtocolError, ResponseFrame, ServeResult
 from pykbroker.server.security.enabled_mechanisms import EnabledMechanisms
 from pykbroker.server.security.mechanisms import SaslAuthenticationError, SaslServer, SaslSuccess, run_step

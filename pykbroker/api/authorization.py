@@ -52,8 +52,8 @@ from pykbroker.api.operations import (
     is_from_follower,
 )
 from pykbroker.api.redaction import REDACTORS
+from pykbroker.base.program_log import get_logger
 from pykbroker.errors import ApiError
-from pykbroker.program_log import get_logger
 from wire.api_keys import FETCH, METADATA, PRODUCE
 from wire.contents import fields_to_visit
 from wire.errors import ErrorCode

@@ -13,9 +13,9 @@ from pykbroker.api.context import Context, Handler, HandlerResult
 from pykbroker.api.delayed_operations import DelayedOperation
 from pykbroker.api.eager import eager, is_eager
 from pykbroker.api.served_versions import BY_KEY, Api
+from pykbroker.base.machine.transport import Buffer
+from pykbroker.base.program_log import get_logger
 from pykbroker.errors import ApiError
-from pykbroker.machine.transport import Buffer
-from pykbroker.program_log import get_logger
 from pykbroker.server.net.connection import ProtocolError, ResponseFrame
 from wire.api_keys import API_VERSIONS, PRODUCE
 from wire.codegen import make_lenient_parser

@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from collections.abc import Callable, Hashable
 
+from pykbroker.base.program_log import RepetitionCounter, get_logger
 from pykbroker.core.security.operations import AclOperation, ResourceType
-from pykbroker.program_log import RepetitionCounter, get_logger
 from pykbroker.server.net.connection import Connection
 from pykbroker.server.security.authorizer import Authorizer
 

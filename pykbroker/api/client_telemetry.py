@@ -6,10 +6,10 @@ Kafka counterpart: ClientMetricsManager.
 from __future__ import annotations
 
 from pykbroker.api.context import Context
+from pykbroker.base.uuids import format_uuid
 from pykbroker.core.telemetry.clients import ClientTelemetry, TelemetryClient
 from pykbroker.core.telemetry.subscriptions import MAX_ATTRIBUTE_LENGTH, subscription_for
 from pykbroker.errors import ApiError
-from pykbroker.uuids import format_uuid
 from wire.errors import ErrorCode
 
 

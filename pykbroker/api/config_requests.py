@@ -9,11 +9,11 @@ from collections.abc import Callable, Collection, Iterable, Sequence
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from pykbroker.api.context import Context
+from pykbroker.base.machine.time_slice import TimeSlice
 from pykbroker.core.controller.config_changes import ConfigChange
 from pykbroker.core.controller.config_rules import ConfigAlteration, ConfigResourceType
 from pykbroker.core.controller.duplicate_names import repeated
 from pykbroker.errors import ApiError
-from pykbroker.machine.time_slice import TimeSlice
 from pykbroker.server.cluster.broker_loggers import alter_levels
 from wire.errors import ErrorCode
 

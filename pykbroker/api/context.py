@@ -17,8 +17,8 @@ from typing import TYPE_CHECKING, Any, Protocol, TypeVar, TypeVarTuple
 from pykbroker.api.delayed_operations import DelayedOperation
 from pykbroker.api.eager import move_to_task
 from pykbroker.api.long_requests import RequestThreads, Steps, run_cooperatively, run_inline
+from pykbroker.base.machine.time_slice import TimeSlice
 from pykbroker.core.security.operations import AclOperation, ResourceType
-from pykbroker.machine.time_slice import TimeSlice
 from pykbroker.server.controller.topic_admin import no_quota
 from wire.schema import WireStruct
 

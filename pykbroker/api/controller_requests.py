@@ -21,10 +21,10 @@ from contextlib import contextmanager
 from typing import TYPE_CHECKING
 
 from pykbroker.api.context import Context
+from pykbroker.base.program_log import get_logger
 from pykbroker.core.cluster.topics import invalid_topic_name
 from pykbroker.core.cluster.znodes import MalformedZnode, broker_path
 from pykbroker.errors import ApiError
-from pykbroker.program_log import get_logger
 from pykbroker.server.cluster.image_loading import existing_topics
 from pykbroker.server.net.connection import ProtocolError
 from wire.errors import ErrorCode

@@ -55,9 +55,9 @@ from pykbroker.api.recovering_logs import TIMEOUT_FIELDS, handle_after_recovery
 from pykbroker.api.request_costs import RequestCost, TimedAwaitable
 from pykbroker.api.request_sizes import APIS_WITH_PAYLOADS, size_without_payloads
 from pykbroker.api.served_versions import BY_KEY, DESCRIBE_QUORUM, Api
+from pykbroker.base.machine.transport import Buffer
+from pykbroker.base.program_log import RepetitionCounter, get_logger
 from pykbroker.errors import ApiError
-from pykbroker.machine.transport import Buffer
-from pykbroker.program_log import RepetitionCounter, get_logger
 from pykbroker.server.net.connection import DELAYED, Connection, ProtocolError, ResponseFrame, ServeResult
 from wire.api_keys import API_VERSIONS
 from wire.encoded_elements import with_number

@@ -24,8 +24,8 @@ import trio
 from pykbroker.api.bound_apis import BoundApi, call_handler
 from pykbroker.api.context import Context, Handler, HandlerResult
 from pykbroker.api.eager import eager
+from pykbroker.base.machine.transport import Buffer
 from pykbroker.errors import ApiError
-from pykbroker.machine.transport import Buffer
 from pykbroker.server.peers.client_ids import purpose_of
 from pykbroker.server.peers.control_requests import API_VERSIONS
 from pykbroker.server.peers.peer import PeerRequest

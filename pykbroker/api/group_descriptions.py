@@ -8,9 +8,9 @@ from typing import TYPE_CHECKING, Protocol, TypeVar
 from pykbroker.api.context import Context
 from pykbroker.api.group_ids import require_group_id
 from pykbroker.api.operations import OPERATIONS_OMITTED, group_operations
+from pykbroker.base.machine.time_slice import TimeSlice
 from pykbroker.core.controller.duplicate_names import limit_duplicates
 from pykbroker.errors import ApiError, shorten
-from pykbroker.machine.time_slice import TimeSlice
 from wire.errors import ErrorCode
 
 if TYPE_CHECKING:

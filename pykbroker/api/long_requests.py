@@ -19,10 +19,10 @@ from typing import TypeVar, TypeVarTuple
 
 import trio
 
+from pykbroker.base.machine.clock import Clock
+from pykbroker.base.machine.threads import Threads, WorkerThreads
+from pykbroker.base.machine.time_slice import TimeSlice
 from pykbroker.errors import ApiError, DecompressionLimitError
-from pykbroker.machine.clock import Clock
-from pykbroker.machine.threads import Threads, WorkerThreads
-from pykbroker.machine.time_slice import TimeSlice
 
 T = TypeVar("T")
 MessageT = TypeVar("MessageT")

@@ -12,9 +12,9 @@ from typing import TypeVar
 
 from pykbroker.api.context import Context
 from pykbroker.api.long_requests import Steps, run_inline
+from pykbroker.base.partition_ids import TopicPartition
 from pykbroker.core.controller.duplicate_names import distinct
 from pykbroker.errors import ApiError
-from pykbroker.partition_ids import TopicPartition
 from wire.errors import ErrorCode
 
 T = TypeVar("T")

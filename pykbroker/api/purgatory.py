@@ -17,7 +17,7 @@ import trio
 
 from pykbroker.api.delayed_operations import DelayedOperation
 from pykbroker.api.request_costs import RequestCost
-from pykbroker.machine.deadlines import Deadlines
+from pykbroker.base.machine.deadlines import Deadlines
 from pykbroker.server.net.connection import Connection, ResponseFrame
 
 

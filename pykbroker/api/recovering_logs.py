@@ -22,8 +22,8 @@ from pykbroker.api.context import Context, Handler, HandlerResult
 from pykbroker.api.eager import eager
 from pykbroker.api.long_requests import Steps, run_cooperatively
 from pykbroker.api.named_resources import indexes_of, topic_of, topics_of, with_field
+from pykbroker.base.partition_ids import TopicPartition
 from pykbroker.errors import ApiError
-from pykbroker.partition_ids import TopicPartition
 from wire.schema import WireStruct
 
 TIMEOUT_FIELDS = {

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Generator
 from typing import Any, Protocol
 
-from pykbroker.machine.clock import Clock
+from pykbroker.base.machine.clock import Clock
 from pykbroker.server.net.connection import ResponseFrame
 
 

@@ -37,7 +37,7 @@ from wire.errors import ErrorCode
 
 if TYPE_CHECKING:
     from pykbroker.api.context import AnyFetch, Context
-    from pykbroker.machine.clock import Clock
+    from pykbroker.base.machine.clock import Clock
 
 INTER_BROKER_APIS = frozenset(
     api.key

@@ -11,7 +11,7 @@ from __future__ import annotations
 import struct
 from typing import Any
 
-from pykbroker.machine.files import Buffer
+from pykbroker.base.machine.files import Buffer
 from wire.errors import WireError
 from wire.resolve import List, Nullable, Number, Sized, Struct
 from wire.runtime import varint

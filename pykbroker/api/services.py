@@ -6,11 +6,11 @@ from typing import TYPE_CHECKING, Protocol
 
 if TYPE_CHECKING:
     from pykbroker.api.client_authorizer import ClientAuthorizer
+    from pykbroker.base.machine.clock import Clock
+    from pykbroker.base.machine.world import World
     from pykbroker.config.broker import BrokerConfig
     from pykbroker.core.telemetry.clients import ClientTelemetry
     from pykbroker.log.directories.log_manager import LogManager
-    from pykbroker.machine.clock import Clock
-    from pykbroker.machine.world import World
     from pykbroker.server.cluster.broker_stores import BrokerStore
     from pykbroker.server.cluster.metadata_cache import MetadataCache
     from pykbroker.server.cluster.producer_ids import ProducerIdManager

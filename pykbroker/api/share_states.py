@@ -12,10 +12,10 @@ from typing import TYPE_CHECKING, Any, TypedDict, TypeVar
 
 from pykbroker.api.context import Context
 from pykbroker.api.sharing import check_share_groups_enabled
+from pykbroker.base.machine.time_slice import TimeSlice
 from pykbroker.core.coordinator_machine import CommandWithResult
 from pykbroker.core.share_state.records import ShareKey
 from pykbroker.errors import ApiError
-from pykbroker.machine.time_slice import TimeSlice
 from wire.errors import ErrorCode
 from wire.schema import Group, WireStruct
 

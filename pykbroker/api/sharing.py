@@ -7,11 +7,11 @@ from typing import TYPE_CHECKING
 
 from pykbroker.api.context import Context
 from pykbroker.api.partitions import LEADER_ERRORS
+from pykbroker.base.machine.time_slice import TimeSlice
+from pykbroker.base.partition_ids import TopicIdPartition
 from pykbroker.core.sharing.acknowledgements import RENEW, AcknowledgementBatch
 from pykbroker.core.sharing.sessions import ShareSessionKey
 from pykbroker.errors import ApiError
-from pykbroker.machine.time_slice import TimeSlice
-from pykbroker.partition_ids import TopicIdPartition
 from wire.errors import ErrorCode
 
 if TYPE_CHECKING:

@@ -7,10 +7,10 @@ from typing import Protocol, TypeVar
 
 import trio
 
+from pykbroker.base.machine.time_slice import TimeSlice
+from pykbroker.base.partition_ids import TopicPartition
 from pykbroker.core.cluster.image import ClusterImage
 from pykbroker.core.controller.duplicate_names import distinct
-from pykbroker.machine.time_slice import TimeSlice
-from pykbroker.partition_ids import TopicPartition
 
 Item = TypeVar("Item")
 Row = TypeVar("Row")

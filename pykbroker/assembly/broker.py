@@ -15,10 +15,10 @@ from functools import cached_property
 import trio
 
 from pykbroker.assembly.components import BrokerComponents
+from pykbroker.base.program_log import get_logger
 from pykbroker.core.cluster.topics import TRANSACTION_STATE_TOPIC
 from pykbroker.core.cluster.znodes import MalformedZnode
 from pykbroker.errors import ApiError, ExitCode, StartError, StartInterrupted
-from pykbroker.program_log import get_logger
 from pykbroker.server.controller.startup_topics import create_startup_topics
 from pykbroker.server.registration import RETRY_S, to_start_error
 from pykbroker.server.upkeep.log_recovery import LogRecovery

@@ -21,6 +21,11 @@ from pykbroker.api.dispatchers import new_dispatcher
 from pykbroker.api.member_connections import track_member_connections
 from pykbroker.api.waiting_admin_clients import WaitingAdminClients
 from pykbroker.assembly.security import BrokerSecurity
+from pykbroker.base.machine.clock import ClockJumpDetector
+from pykbroker.base.machine.files import max_open_files
+from pykbroker.base.machine.poller import Poller
+from pykbroker.base.machine.world import World, real_world
+from pykbroker.base.program_log import get_logger
 from pykbroker.config.dynamic import apply_dynamic
 from pykbroker.config.loading import security_warnings
 from pykbroker.core.cluster import cordoned
@@ -30,11 +35,6 @@ from pykbroker.errors import ConfigError
 from pykbroker.log.directories.log_dir import check_owner
 from pykbroker.log.directories.log_manager import LogManager
 from pykbroker.log.directories.metadata_copy import ChangeCount, read_count
-from pykbroker.machine.clock import ClockJumpDetector
-from pykbroker.machine.files import max_open_files
-from pykbroker.machine.poller import Poller
-from pykbroker.machine.world import World, real_world
-from pykbroker.program_log import get_logger
 from pykbroker.server.cluster.broker_stores import (
     BrokerStore,
     InProcessStore,
@@ -67,11 +67,11 @@ from zk.database import Database
 
 if TYPE_CHECKING:
     from pykbroker.api.client_authorizer import ClientAuthorizer
+    from pykbroker.base.machine.network import ListeningSocket
     from pykbroker.config.broker import BrokerConfig
     from pykbroker.config.kraft_quorum import QuorumPlan
     from pykbroker.config.paths import DataPaths
     from pykbroker.core.telemetry.clients import ClientTelemetry
-    from pykbroker.machine.network import ListeningSocket
     from pykbroker.metrics.port import Metrics
     from pykbroker.races.injector import RaceInjector
     from pykbroker.server.cluster.controller_network import ControllerNetwork

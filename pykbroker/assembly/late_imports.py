@@ -20,9 +20,9 @@ import trio
 
 import wire
 from pykbroker.api.served_versions import APIS
-from pykbroker.machine.files import OUT_OF_DESCRIPTORS
-from pykbroker.machine.threads import Threads
-from pykbroker.program_log import get_logger
+from pykbroker.base.machine.files import OUT_OF_DESCRIPTORS
+from pykbroker.base.machine.threads import Threads
+from pykbroker.base.program_log import get_logger
 from wire.records.batch import Codec, crc32c
 from wire.records.compression import compress, decompress
 
@@ -34,7 +34,7 @@ START_DELAY_S = 0.3
 PAUSE_S = 0.005  # between two imports
 # The server comes first, because background tasks such as the log cleaner need it without any request.
 PACKAGES = (
-    *(f"pykbroker.{name}" for name in ("server", "api", "credentials", "config", "core", "log", "text")),
+    *(f"pykbroker.{name}" for name in ("server", "api", "credentials", "config", "core", "log", "base.text")),
     "wire.records",
     "zk",
 )

@@ -15,19 +15,19 @@ import trio
 from pykbroker.assembly.broker import Broker
 from pykbroker.assembly.late_imports import import_remaining
 from pykbroker.assembly.saturation import warn_when_saturated
-from pykbroker.errors import StartError, StartInterrupted
-from pykbroker.installation.package_stamp import package_stamp
-from pykbroker.installation.version import installed_version
-from pykbroker.machine.world import real_world
-from pykbroker.processes.process_stats import IdleMeter
-from pykbroker.processes.ready_notification import (
+from pykbroker.base.installation.package_stamp import package_stamp
+from pykbroker.base.installation.version import installed_version
+from pykbroker.base.machine.world import real_world
+from pykbroker.base.processes.process_stats import IdleMeter
+from pykbroker.base.processes.ready_notification import (
     SWITCH_INTERVAL_S,
     connect_address,
     print_status,
     report_ready,
 )
-from pykbroker.processes.this_process import handle_stop_signals, raise_open_files_limit
-from pykbroker.program_log import get_logger
+from pykbroker.base.processes.this_process import handle_stop_signals, raise_open_files_limit
+from pykbroker.base.program_log import get_logger
+from pykbroker.errors import StartError, StartInterrupted
 from pykbroker.server.net.unreachable_addresses import check_in_background
 
 if TYPE_CHECKING:

@@ -13,8 +13,8 @@ import trio
 
 from pykbroker.api.dispatch import Dispatcher
 from pykbroker.api.request_costs import RequestCost
-from pykbroker.machine.clock import Clock
-from pykbroker.program_log import get_logger
+from pykbroker.base.machine.clock import Clock
+from pykbroker.base.program_log import get_logger
 
 logger = get_logger(__name__)
 

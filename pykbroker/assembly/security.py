@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING
 
+from pykbroker.base.machine.files import DiskFiles
 from pykbroker.config.authorizer import authorizer_settings
 from pykbroker.config.broker import LISTENER_PREFIX
 from pykbroker.config.dynamic import reject_passwords_in_zookeeper
@@ -16,7 +17,6 @@ from pykbroker.config.listener_settings import ListenerSettings
 from pykbroker.config.listeners import advertised_listeners, broker_listeners, controller_names
 from pykbroker.core.cluster.image import EMPTY_MAP, ClusterImage
 from pykbroker.errors import ConfigError
-from pykbroker.machine.files import DiskFiles
 from pykbroker.server.cluster.controller_network import ControllerNetwork
 from pykbroker.server.peers.dead_connections import MonitoredNetwork
 from pykbroker.server.security.initial_users import create_initial_users, parse_users
@@ -31,10 +31,10 @@ if TYPE_CHECKING:
     from pykbroker.api.dispatch import Dispatcher
     from pykbroker.api.request_quotas import QuotaMeter
     from pykbroker.api.services import Services
+    from pykbroker.base.machine.poller import Poller
+    from pykbroker.base.machine.world import World
     from pykbroker.config.broker import BrokerConfig
     from pykbroker.config.kraft_quorum import QuorumPlan
-    from pykbroker.machine.poller import Poller
-    from pykbroker.machine.world import World
     from pykbroker.server.cluster.metadata_cache import MetadataCache
     from pykbroker.server.controller.config_admin import ConfigAdmin
     from pykbroker.server.net.certificate_reloader import CertificateReloader

@@ -25,16 +25,16 @@ if (on_interrupt := signal.getsignal(signal.SIGINT)) is signal.default_int_handl
     with suppress(ValueError):  # raised if this module is imported outside the main thread
         signal.signal(signal.SIGINT, signal.SIG_DFL)
 
-from pykbroker.installation.name_clashes import prefer_own_packages
+from pykbroker.base.installation.name_clashes import prefer_own_packages
 
 prefer_own_packages()
 
 import click  # noqa: E402
 
+from pykbroker.base.program_log import prepare_standard_streams, print_line  # noqa: E402
 from pykbroker.cli.commands import commands  # noqa: E402
 from pykbroker.cli.container import container_arguments  # noqa: E402
 from pykbroker.cli.exit_codes import INTERRUPTED, run_reporting_errors  # noqa: E402
-from pykbroker.program_log import prepare_standard_streams, print_line  # noqa: E402
 
 if on_interrupt is signal.default_int_handler:
     with suppress(ValueError):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from pykbroker.base.text.words import pluralize
 from pykbroker.cli.client_options import CLUSTER, OUTPUT, YES, Cluster, confirm, connect_cluster
 from pykbroker.cli.command_tree import command_group
 from pykbroker.cli.options import Options, argument, flag, option, options
@@ -30,7 +31,6 @@ from pykbroker.core.security.acls import (
 )
 from pykbroker.core.security.operations import SUPPORTED_OPERATIONS, AclOperation, ResourceType
 from pykbroker.core.security.quota_entities import is_address
-from pykbroker.text.words import pluralize
 
 OPERATION_NAMES = ["all", *(each.name.lower().replace("_", "-") for each in AclOperation)]
 ACLS_PER_REQUEST = 1000  # A KRaft controller rejects a request that writes more than 10,000 records.

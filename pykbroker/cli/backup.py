@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+from pykbroker.base.machine.clock import SystemClock
+from pykbroker.base.text.times import RELATIVE_TIME, parse_time
+from pykbroker.base.text.words import pluralize
 from pykbroker.cli.backups.backup_run import BackupOptions, BackupRun
 from pykbroker.cli.backups.folder import BackupFolder
 from pykbroker.cli.backups.source import PARTS
@@ -12,9 +15,6 @@ from pykbroker.cli.progress import Progress
 from pykbroker.client.errors import CommandError, print_notice
 from pykbroker.client.read_ends import TRANSACTION_WAIT_MS
 from pykbroker.client.record_files.atomic_files import reporting_file_errors
-from pykbroker.machine.clock import SystemClock
-from pykbroker.text.times import RELATIVE_TIME, parse_time
-from pykbroker.text.words import pluralize
 
 FIRST_RUN_NOTICE = (
     "No client can read SCRAM credentials, so the backup has no users. It also cannot notice the topics and groups that"

@@ -15,10 +15,10 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
+from pykbroker.base.installation.collector import paused_collector
+from pykbroker.base.text.paths import parse_path
 from pykbroker.cli import suggestions
 from pykbroker.cli.options import factories_of, parameters_of
-from pykbroker.installation.collector import paused_collector
-from pykbroker.text.paths import parse_path
 
 if TYPE_CHECKING:
     from click.shell_completion import CompletionItem

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import os
 
+from pykbroker.base.installation import compiling
 from pykbroker.cli.command_tree import command
 from pykbroker.errors import ExitCode, StartError
-from pykbroker.installation import compiling
 
 
 @command("pykbroker compile")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import click
 
+from pykbroker.base.processes.this_process import exit_code_queue
 from pykbroker.cli.client_options import connection_options
 from pykbroker.cli.command_tree import command
 from pykbroker.cli.decoded_records import registry_client, schema_registry
@@ -12,7 +13,6 @@ from pykbroker.client.settings import ClientSettings
 from pykbroker.console.client_pool import ClientPool
 from pykbroker.console.listener import ConsoleListener
 from pykbroker.console.routes import ConsoleApi
-from pykbroker.processes.this_process import exit_code_queue
 
 
 @command(

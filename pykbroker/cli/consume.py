@@ -13,6 +13,8 @@ from dataclasses import dataclass
 from operator import attrgetter
 from typing import TYPE_CHECKING
 
+from pykbroker.base.installation.collector import rare_collections
+from pykbroker.base.text.terminal import decode_for_display, escape_line, escape_lines, escape_utf8_lines
 from pykbroker.cli.client_options import CLUSTER, Cluster
 from pykbroker.cli.command_tree import command
 from pykbroker.cli.decoded_records import decoded_fields, decoded_text, registry_client, schema_registry
@@ -28,8 +30,6 @@ from pykbroker.client.record_receiver import (
     partition_runs,
 )
 from pykbroker.client.topic_lookup import partitions_by_key, require_topics, select_partitions
-from pykbroker.installation.collector import rare_collections
-from pykbroker.text.terminal import decode_for_display, escape_line, escape_lines, escape_utf8_lines
 from wire.records import json_lines
 from wire.records.record import Record
 

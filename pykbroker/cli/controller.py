@@ -11,12 +11,12 @@ import trio
 
 from pykbroker.assembly.process import run_loop
 from pykbroker.assembly.security import create_controller_network
+from pykbroker.base.machine.world import World, real_world
+from pykbroker.base.processes.ready_notification import SWITCH_INTERVAL_S
+from pykbroker.base.processes.this_process import exit_code_queue, raise_open_files_limit
+from pykbroker.base.program_log import get_logger
 from pykbroker.cli.store_process import SNAPSHOT_EVERY, run_until_stopped
 from pykbroker.log.directories.log_dir import formatted_for, read_meta_properties
-from pykbroker.machine.world import World, real_world
-from pykbroker.processes.ready_notification import SWITCH_INTERVAL_S
-from pykbroker.processes.this_process import exit_code_queue, raise_open_files_limit
-from pykbroker.program_log import get_logger
 from pykbroker.server.cluster.broker_stores import (
     check_configured_cluster_id,
     open_database,

@@ -19,7 +19,11 @@ from contextlib import asynccontextmanager, suppress
 
 import trio
 
-from pykbroker import program_log
+from pykbroker.base import program_log
+from pykbroker.base.machine.files import Files, move_directory
+from pykbroker.base.machine.world import World, real_world
+from pykbroker.base.processes.programs import is_running
+from pykbroker.base.text.words import pluralize
 from pykbroker.cli.command_tree import command
 from pykbroker.cli.options import argument, option
 from pykbroker.cli.server_options import SERVE_HELP
@@ -29,12 +33,8 @@ from pykbroker.config.paths import METADATA_NAME, from_log_dirs
 from pykbroker.core.cluster import znodes
 from pykbroker.errors import ConfigError, ExitCode, StartError
 from pykbroker.log.checkpoints import META_PROPERTIES
-from pykbroker.machine.files import Files, move_directory
-from pykbroker.machine.world import World, real_world
-from pykbroker.processes.programs import is_running
 from pykbroker.server.cluster.broker_stores import open_database, open_errors
 from pykbroker.server.cluster.ensemble_store import client_tls_context
-from pykbroker.text.words import pluralize
 from zk import snapshot as snapshots
 from zk.client import ClientStore, with_tls
 from zk.data import OPEN_ACL_UNSAFE, is_session_owner

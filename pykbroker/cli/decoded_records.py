@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
+from pykbroker.base.text.terminal import CONTROL_CHARACTERS, escape_line
 from pykbroker.cli.options import option
 from pykbroker.client.errors import CommandError
 from pykbroker.registry.values.client import RegistryClient
 from pykbroker.registry.values.exact_json import to_json
 from pykbroker.registry.values.serde import deserialize
-from pykbroker.text.terminal import CONTROL_CHARACTERS, escape_line
 
 if TYPE_CHECKING:
     Headers = Sequence[tuple[str, bytes | None]]

@@ -8,7 +8,10 @@ from typing import TYPE_CHECKING
 
 import click
 
-from pykbroker import program_log
+from pykbroker.base import program_log
+from pykbroker.base.machine.localhost import LOCALHOST
+from pykbroker.base.program_log import LEVELS
+from pykbroker.base.text.addresses import parse_host_port
 from pykbroker.cli.command_tree import command
 from pykbroker.cli.options import integer_range, option, options
 from pykbroker.cli.records_options import RecordsOptions
@@ -26,11 +29,8 @@ from pykbroker.cli.server_options import (
 )
 from pykbroker.console.listener import DEFAULT_PORT, ConsoleListener
 from pykbroker.errors import StartError
-from pykbroker.machine.localhost import LOCALHOST
-from pykbroker.program_log import LEVELS
 from pykbroker.testing.broker import HOST
 from pykbroker.testing.control_port.dev import ConsoleAccess, DevPlan, run
-from pykbroker.text.addresses import parse_host_port
 
 if TYPE_CHECKING:
     from pykbroker.console.routes import ConsoleApi

@@ -10,17 +10,17 @@ from functools import partial
 
 import trio
 
+from pykbroker.base.machine.network import ListeningSocket
+from pykbroker.base.machine.threads import Worker
+from pykbroker.base.machine.world import World
+from pykbroker.base.program_log import get_logger
+from pykbroker.base.text.addresses import bracket_host
 from pykbroker.cli.store_process import SNAPSHOT_EVERY, run_until_stopped
 from pykbroker.config.zookeeper_plan import ZooKeeperPlan
 from pykbroker.errors import ExitCode, StartError
-from pykbroker.machine.network import ListeningSocket
-from pykbroker.machine.threads import Worker
-from pykbroker.machine.world import World
-from pykbroker.program_log import get_logger
 from pykbroker.server.cluster.broker_stores import open_database, open_errors
 from pykbroker.server.cluster.crash_detection import CrashDetector
 from pykbroker.server.net.binding import bind_option
-from pykbroker.text.addresses import bracket_host
 from zk.ensemble.config import EnsembleConfig, ServerAddress, Timeouts
 from zk.ensemble.not_serving import reject_client
 from zk.ensemble.peer_log import describe

@@ -5,9 +5,9 @@ from __future__ import annotations
 import sys
 from collections.abc import Callable
 
+from pykbroker.base.program_log import print_line
+from pykbroker.base.text.terminal import escape_line
 from pykbroker.errors import StartError
-from pykbroker.program_log import print_line
-from pykbroker.text.terminal import escape_line
 
 INTERRUPTED = 130
 

@@ -8,6 +8,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
 from typing import IO, TYPE_CHECKING, NamedTuple, TypeAlias
 
+from pykbroker.base.installation.collector import rare_collections
+from pykbroker.base.text.words import pluralize
 from pykbroker.cli.client_options import CLUSTER, YES, Cluster, confirm
 from pykbroker.cli.command_tree import command
 from pykbroker.cli.decoded_records import decoded_fields, registry_client, schema_registry
@@ -22,8 +24,6 @@ from pykbroker.client.record_files.parquet_file import ParquetFile
 from pykbroker.client.record_files.segment_files import SegmentFiles
 from pykbroker.client.record_reader import RecordReader
 from pykbroker.client.topic_lookup import require_topics, select_partitions
-from pykbroker.installation.collector import rare_collections
-from pykbroker.text.words import pluralize
 from wire.records.json_lines import to_json_line
 
 if TYPE_CHECKING:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from pykbroker.base.text.words import pluralize
 from pykbroker.cli.client_options import CLUSTER, OUTPUT, YES, Cluster, confirm
 from pykbroker.cli.command_tree import command_group
 from pykbroker.cli.lag import warn_about_lost_records, warn_about_unknown_ages, with_readable_age
@@ -19,7 +20,6 @@ from pykbroker.client.group_offsets import describe_lags, set_offsets
 from pykbroker.client.lag_age import with_ages
 from pykbroker.client.offset_reset import plan_reset
 from pykbroker.client.offset_target import parse_target
-from pykbroker.text.words import pluralize
 
 RESET_TARGETS = (
     "earliest, latest, an offset, +N or -N from the committed offset,"

@@ -7,6 +7,8 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
 
+from pykbroker.base.installation.collector import rare_collections
+from pykbroker.base.text.words import pluralize
 from pykbroker.cli.client_options import CLUSTER, Cluster
 from pykbroker.cli.command_tree import command
 from pykbroker.cli.options import argument, flag, option
@@ -23,8 +25,6 @@ from pykbroker.client.record_files.import_source import read_source
 from pykbroker.client.record_files.partitioning import AssignedChunk, MissingPartition, assign_partitions
 from pykbroker.client.record_writer import RecordWriter
 from pykbroker.client.retention import RetentionCheck, WouldExpire
-from pykbroker.installation.collector import rare_collections
-from pykbroker.text.words import pluralize
 
 DUPLICATE_WARNING = "importing again could duplicate them"
 

@@ -8,6 +8,10 @@ from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from typing import Any
 
+from pykbroker.base.processes.programs import quote_argument
+from pykbroker.base.text.terminal import escape_line
+from pykbroker.base.text.times import AmbiguousTime, format_age, parse_age
+from pykbroker.base.text.words import join_first, pluralize
 from pykbroker.cli.client_options import CLUSTER, OUTPUT, Cluster
 from pykbroker.cli.command_tree import command
 from pykbroker.cli.options import argument, flag, option
@@ -17,10 +21,6 @@ from pykbroker.client.group_descriptions import describe_group, find_groups, lis
 from pykbroker.client.group_offsets import PartitionLag, describe_lags, total_lag
 from pykbroker.client.group_requests import CONSUMING_TYPES, Group
 from pykbroker.client.lag_age import age_problem, oldest_age_ms, to_seconds, with_ages
-from pykbroker.processes.programs import quote_argument
-from pykbroker.text.terminal import escape_line
-from pykbroker.text.times import AmbiguousTime, format_age, parse_age
-from pykbroker.text.words import join_first, pluralize
 
 REFRESH_INTERVAL_S = 1.0
 UNCOMMITTED_WARNING = (

@@ -7,11 +7,11 @@ from pathlib import Path
 
 import click
 
+from pykbroker.base.installation.manual_pages import PAGES_OUTSIDE_DOCS, manual_root
+from pykbroker.base.text.words import closest_name
 from pykbroker.cli.command_tree import command
 from pykbroker.cli.options import argument, flag
 from pykbroker.client.errors import CommandError
-from pykbroker.installation.manual_pages import PAGES_OUTSIDE_DOCS, manual_root
-from pykbroker.text.words import closest_name
 
 INDEX = "README"
 

@@ -7,6 +7,9 @@ import sys
 from collections.abc import Sequence
 from itertools import repeat
 
+from pykbroker.base.installation.collector import rare_collections
+from pykbroker.base.processes.standard_streams import stdin_reader
+from pykbroker.base.text.words import pluralize
 from pykbroker.cli.client_options import CLUSTER, Cluster, parse_pairs
 from pykbroker.cli.command_tree import command
 from pykbroker.cli.options import argument, option, options
@@ -17,9 +20,6 @@ from pykbroker.client.errors import CommandError, print_notice
 from pykbroker.client.record_sender import ANY_PARTITION, RecordSender
 from pykbroker.client.topic_lookup import require_topics
 from pykbroker.client.topic_requests import auto_create_unless_typo
-from pykbroker.installation.collector import rare_collections
-from pykbroker.processes.standard_streams import stdin_reader
-from pykbroker.text.words import pluralize
 
 CODECS = ("none", "gzip", "snappy", "lz4", "zstd")
 

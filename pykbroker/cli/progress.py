@@ -7,8 +7,8 @@ from __future__ import annotations
 
 import sys
 
-from pykbroker.machine.clock import SystemClock
-from pykbroker.text.terminal import display_width, escape_line, terminal_width
+from pykbroker.base.machine.clock import SystemClock
+from pykbroker.base.text.terminal import display_width, escape_line, terminal_width
 
 UPDATE_INTERVAL_MS = 1000
 LOG_INTERVAL_MS = 15_000

@@ -8,16 +8,16 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import TYPE_CHECKING
 
+from pykbroker.base.machine.localhost import (
+    LOCALHOST,
+)
+from pykbroker.base.text import addresses
+from pykbroker.base.text.addresses import format_address, is_loopback
 from pykbroker.cli.options import Options, option
 from pykbroker.client.connection import make_connector
 from pykbroker.client.errors import CommandError
 from pykbroker.client.settings import read_client_settings
 from pykbroker.errors import ConfigError, ExitCode, StartError
-from pykbroker.machine.localhost import (
-    LOCALHOST,
-)
-from pykbroker.text import addresses
-from pykbroker.text.addresses import format_address, is_loopback
 from pykbroker.traffic.proxy import Connect, Tap
 from pykbroker.traffic.viewer import print_notice
 from wire.errors import WireError

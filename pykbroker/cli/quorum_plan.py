@@ -7,6 +7,9 @@ from collections.abc import Callable, Mapping
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
+from pykbroker.base.machine.network import reaches_listener
+from pykbroker.base.program_log import get_logger
+from pykbroker.base.text.addresses import bracket_host
 from pykbroker.cli.voters_file import VotersFile
 from pykbroker.config.broker import BrokerConfig
 from pykbroker.config.image_variables import is_running_in_container
@@ -23,9 +26,6 @@ from pykbroker.config.metadata_exposure import (
     reject_authorizer_bypass,
     remote_bypass_warning,
 )
-from pykbroker.machine.network import reaches_listener
-from pykbroker.program_log import get_logger
-from pykbroker.text.addresses import bracket_host
 from zk.ensemble.replica import ACCEPTED_EPOCH_FILE
 from zk.storage import DATA_NAME
 

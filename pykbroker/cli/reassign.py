@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from pykbroker.base.text.words import parse_list
 from pykbroker.cli.client_options import CLUSTER, OUTPUT, Cluster
 from pykbroker.cli.command_tree import command_group
 from pykbroker.cli.options import argument, flag, option
@@ -29,7 +30,6 @@ from pykbroker.client import TopicPartition, reassignment_requests
 from pykbroker.client.config_requests import BROKER, alter_configs, describe_configs
 from pykbroker.client.errors import CommandError, print_notice
 from pykbroker.client.topic_lookup import require_topics
-from pykbroker.text.words import parse_list
 from wire.messages.unregister_broker import UnregisterBrokerRequest
 
 CORDON_SETTING = "cordoned.log.dirs"

@@ -5,13 +5,13 @@ from __future__ import annotations
 import os
 from typing import BinaryIO
 
+from pykbroker.base.processes.this_process import exit_code_queue
+from pykbroker.base.text.words import pluralize
 from pykbroker.cli.command_tree import command
 from pykbroker.cli.options import argument, option, options
 from pykbroker.cli.proxy_options import ProxyOptions, running_tap
 from pykbroker.client.errors import CommandError
 from pykbroker.errors import ExitCode, StartError
-from pykbroker.processes.this_process import exit_code_queue
-from pykbroker.text.words import pluralize
 from pykbroker.traffic.file_input import read_file
 from pykbroker.traffic.frames import MemoryBudget
 from pykbroker.traffic.recorder import Recorder

@@ -8,9 +8,9 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from typing import NamedTuple
 
+from pykbroker.base.text.lines import InputLines
 from pykbroker.client.errors import CommandError
 from pykbroker.client.record_sender import OutgoingRecord
-from pykbroker.text.lines import InputLines
 
 
 class LineFormat(NamedTuple):

@@ -21,9 +21,13 @@ from functools import partial
 
 import trio
 
-from pykbroker import program_log
 from pykbroker.assembly.components import open_store
 from pykbroker.assembly.security import create_controller_network
+from pykbroker.base import program_log
+from pykbroker.base.machine.file_owner import unprivileged_owner
+from pykbroker.base.machine.files import Files, move_directory
+from pykbroker.base.machine.world import World, real_world
+from pykbroker.base.text.words import pluralize
 from pykbroker.cli.command_tree import command
 from pykbroker.cli.options import option
 from pykbroker.cli.quorum_plan import plan_quorum
@@ -40,16 +44,12 @@ from pykbroker.log.directories.log_discovery import FoundLog
 from pykbroker.log.directories.log_manager import LogManager
 from pykbroker.log.directories.log_names import STRAY, marked_path
 from pykbroker.log.directories.metadata_copy import read_count
-from pykbroker.machine.file_owner import unprivileged_owner
-from pykbroker.machine.files import Files, move_directory
-from pykbroker.machine.world import World, real_world
 from pykbroker.server.cluster import broker_registration
 from pykbroker.server.cluster.broker_stores import BrokerStore, open_database, open_errors
 from pykbroker.server.cluster.metadata_cache import MetadataCache
 from pykbroker.server.cluster.recovery_progress import start_if_outdated
 from pykbroker.server.znode_recovery.loss_detection import MetadataRecovery
 from pykbroker.server.znode_recovery.restored_topics import TopicOutcome
-from pykbroker.text.words import pluralize
 from zk.database import Database
 from zk.errors import CorruptStore
 from zk.storage import DATA_NAME

@@ -6,6 +6,11 @@ import os
 from queue import Empty, SimpleQueue
 from ssl import SSLEOFError, SSLError
 
+from pykbroker.base.machine.clock import SystemClock
+from pykbroker.base.processes.ready_notification import print_status, report_ready
+from pykbroker.base.processes.service import drop_root, ignore_hangup_without_terminal
+from pykbroker.base.processes.this_process import exit_code_queue
+from pykbroker.base.program_log import LEVELS, get_logger
 from pykbroker.cli.command_tree import command
 from pykbroker.cli.options import flag, option
 from pykbroker.cli.registry_process import configure_process, ready_line
@@ -13,11 +18,6 @@ from pykbroker.cli.server_options import READY_FD
 from pykbroker.client.errors import AuthenticationFailed, BrokerUnavailable
 from pykbroker.client.settings import read_client_settings
 from pykbroker.config.image_variables import is_running_in_container
-from pykbroker.machine.clock import SystemClock
-from pykbroker.processes.ready_notification import print_status, report_ready
-from pykbroker.processes.service import drop_root, ignore_hangup_without_terminal
-from pykbroker.processes.this_process import exit_code_queue
-from pykbroker.program_log import LEVELS, get_logger
 from pykbroker.registry.http.basic_auth import BrokerAuthenticator
 from pykbroker.registry.settings import CommandLine, RegistrySettings, read_settings
 

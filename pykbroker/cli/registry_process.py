@@ -20,17 +20,17 @@ from io import FileIO
 from threading import Event, Lock
 from typing import Any
 
-from pykbroker import program_log
+from pykbroker.base import program_log
+from pykbroker.base.machine.daemon_thread import DaemonThread
+from pykbroker.base.machine.localhost import LOCALHOST
+from pykbroker.base.processes.interpreter import PythonCommand, python_command
+from pykbroker.base.processes.ready_notification import SWITCH_INTERVAL_S, print_status
+from pykbroker.base.processes.this_process import exit_code_queue, raise_open_files_limit
+from pykbroker.base.program_log import get_logger
+from pykbroker.base.text.addresses import parse_host_port
 from pykbroker.config.broker import BrokerConfig
 from pykbroker.errors import ConfigError, ExitCode, StartError
-from pykbroker.machine.daemon_thread import DaemonThread
-from pykbroker.machine.localhost import LOCALHOST
-from pykbroker.processes.interpreter import PythonCommand, python_command
-from pykbroker.processes.ready_notification import SWITCH_INTERVAL_S, print_status
-from pykbroker.processes.this_process import exit_code_queue, raise_open_files_limit
-from pykbroker.program_log import get_logger
 from pykbroker.registry.settings.local_broker import settings_for_local_broker
-from pykbroker.text.addresses import parse_host_port
 
 logger = get_logger(__name__)
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection
 from datetime import datetime
 
+from pykbroker.base.text.words import closest_name, join_first, pluralize
 from pykbroker.cli.backups.folder import BackupFolder
 from pykbroker.cli.backups.manifest import Generation, Manifest
 from pykbroker.cli.backups.restore_plan import RestoreOptions
@@ -17,7 +18,6 @@ from pykbroker.cli.progress import Progress
 from pykbroker.cli.tables import print_rows
 from pykbroker.client.errors import CommandError, print_notice
 from pykbroker.client.record_files.atomic_files import reporting_file_errors
-from pykbroker.text.words import closest_name, join_first, pluralize
 
 
 @command(

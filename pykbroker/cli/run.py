@@ -6,7 +6,10 @@ import gc
 
 import click
 
-from pykbroker import program_log
+from pykbroker.base import program_log
+from pykbroker.base.machine.unix_sockets import HAS_UNIX_SOCKETS
+from pykbroker.base.processes.foreground import exit_by_interrupt
+from pykbroker.base.program_log import LEVELS
 from pykbroker.cli.command_tree import command
 from pykbroker.cli.options import argument, flag, integer_range, option, options
 from pykbroker.cli.records_options import RecordsOptions
@@ -22,9 +25,6 @@ from pykbroker.cli.server_options import (
     reject_with_compose,
     with_emulation,
 )
-from pykbroker.machine.unix_sockets import HAS_UNIX_SOCKETS
-from pykbroker.processes.foreground import exit_by_interrupt
-from pykbroker.program_log import LEVELS
 from pykbroker.run import command as running
 
 PORT = integer_range(0, 65535)

@@ -8,8 +8,11 @@ from collections.abc import Callable
 from contextlib import ExitStack
 from functools import partial
 
-from pykbroker import program_log
 from pykbroker.assembly import process
+from pykbroker.base import program_log
+from pykbroker.base.machine.files import DiskFiles
+from pykbroker.base.processes import service
+from pykbroker.base.program_log import get_logger
 from pykbroker.cli.command_tree import command
 from pykbroker.cli.options import options
 from pykbroker.cli.server_options import ServeOptions, with_emulation
@@ -19,9 +22,6 @@ from pykbroker.config.data_directory import ignored_by_git, reject_cluster_direc
 from pykbroker.config.image_variables import is_running_in_container
 from pykbroker.config.listeners import advertised_listeners, broker_listeners
 from pykbroker.config.paths import DEFAULT_DATA_DIR, layout_of
-from pykbroker.machine.files import DiskFiles
-from pykbroker.processes import service
-from pykbroker.program_log import get_logger
 
 QUORUM_SETTINGS = "process.roles", "controller.quorum.voters", "controller.quorum.bootstrap.servers"
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import sys
 
+from pykbroker.base.text.words import match_name
 from pykbroker.cli.command_tree import command
 from pykbroker.cli.options import argument, flag
 from pykbroker.config.broker import PLUGIN_SETTINGS, base_setting
@@ -16,7 +17,6 @@ from pykbroker.config.setting import HIDDEN, IGNORE_REASONS, REFUSAL_REASONS, Se
 from pykbroker.config.tables import BROKER
 from pykbroker.config.topic import TOPIC
 from pykbroker.config.values import describe_valid_values
-from pykbroker.text.words import match_name
 
 
 @command("pykbroker settings", "pykbroker settings log.retention.ms")

@@ -7,10 +7,10 @@ from collections.abc import Awaitable, Callable
 import trio
 
 from pykbroker.assembly.process import configure_gc, log_version, stop_on_signals
+from pykbroker.base.machine.network import ListeningSocket
+from pykbroker.base.processes.ready_notification import connect_address, print_status, report_ready
+from pykbroker.base.program_log import get_logger
 from pykbroker.errors import ExitCode
-from pykbroker.machine.network import ListeningSocket
-from pykbroker.processes.ready_notification import connect_address, print_status, report_ready
-from pykbroker.program_log import get_logger
 
 logger = get_logger(__name__)
 

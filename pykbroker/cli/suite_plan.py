@@ -7,9 +7,9 @@ from collections.abc import Sequence
 
 import click
 
+from pykbroker.base.processes.programs import split_command
 from pykbroker.cli.options import Options, argument, flag, option
 from pykbroker.client.errors import CommandError
-from pykbroker.processes.programs import split_command
 
 USAGE_ERROR = 2  # exit code
 

@@ -15,6 +15,11 @@ from typing import TYPE_CHECKING, Any
 import click
 import pytest
 
+from pykbroker.base.installation.install_commands import install_command
+from pykbroker.base.processes.programs import split_command
+from pykbroker.base.text.addresses import format_address, parse_host_port
+from pykbroker.base.text.files import read_text
+from pykbroker.base.text.words import parse_list
 from pykbroker.cli.exit_codes import INTERRUPTED
 from pykbroker.cli.progress import Progress
 from pykbroker.cli.suite_plan import USAGE_ERROR, SuitePlan
@@ -23,11 +28,6 @@ from pykbroker.client.cluster import Cluster
 from pykbroker.client.errors import ADDRESS_HINT, CommandError
 from pykbroker.client.librdkafka import CONSUMER_PROTOCOL_SINCE, is_at_least, upgrade_hint
 from pykbroker.errors import ExitCode
-from pykbroker.installation.install_commands import install_command
-from pykbroker.processes.programs import split_command
-from pykbroker.text.addresses import format_address, parse_host_port
-from pykbroker.text.files import read_text
-from pykbroker.text.words import parse_list
 from wire.messages.metadata import MetadataRequest
 
 if TYPE_CHECKING:

@@ -7,8 +7,8 @@ import sys
 from collections.abc import Mapping, Sequence
 from typing import Any
 
+from pykbroker.base.text.terminal import display_width, escape_line, escape_lines, terminal_width
 from pykbroker.client.errors import print_notice
-from pykbroker.text.terminal import display_width, escape_line, escape_lines, terminal_width
 
 GAP = "  "
 

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import os
 
+from pykbroker.base.installation.install_commands import extra_install_command
 from pykbroker.cli.command_tree import command_group
 from pykbroker.cli.options import argument
 from pykbroker.errors import ExitCode, StartError
-from pykbroker.installation.install_commands import extra_install_command
 
 SETTINGS = """\
 The broker (in server.properties, or each with --set NAME=VALUE):
@@ -56,7 +56,7 @@ def dev(folder: str = argument("DIR"), names: tuple[str, ...] = argument("[NAME]
     new certificates. Do not use them in production.
     """
     try:
-        from pykbroker.tls.dev_certificates import create_certificates  # noqa: PLC0415
+        from pykbroker.base.tls.dev_certificates import create_certificates  # noqa: PLC0415
 
         paths = create_certificates(os.path.abspath(folder), names)
     except ImportError:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any
 
+from pykbroker.base.text.words import format_bytes, pluralize
 from pykbroker.cli.client_options import CLUSTER, DRY_RUN, OUTPUT, YES, Cluster, confirm, parse_pairs
 from pykbroker.cli.command_tree import command_group
 from pykbroker.cli.options import argument, flag, option
@@ -26,7 +27,6 @@ from pykbroker.client.topic_lookup import (
     require_topics,
 )
 from pykbroker.client.topic_requests import add_partitions, create_topic, delete_topics
-from pykbroker.text.words import format_bytes, pluralize
 
 SETTINGS = option("--set NAME=VALUE", "Set a topic setting; may be repeated.")
 

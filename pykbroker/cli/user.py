@@ -9,6 +9,7 @@ import sys
 
 import click
 
+from pykbroker.base.text.files import read_first_line
 from pykbroker.cli.client_options import CLUSTER, OUTPUT, Cluster
 from pykbroker.cli.command_tree import command_group
 from pykbroker.cli.options import argument, option
@@ -17,7 +18,6 @@ from pykbroker.client import credentials
 from pykbroker.client.errors import print_notice
 from pykbroker.core.security.scram_limits import MAX_ITERATIONS, MECHANISM_IDS, MIN_ITERATIONS
 from pykbroker.errors import ExitCode, StartError
-from pykbroker.text.files import read_first_line
 
 MECHANISMS = option(
     "--mechanism", "The SASL mechanism; may be repeated. [all]", choices=list(MECHANISM_IDS.values())

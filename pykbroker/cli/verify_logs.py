@@ -8,6 +8,9 @@ from collections.abc import Sequence
 from time import sleep
 from typing import Any
 
+from pykbroker.base.machine.clock import SystemClock
+from pykbroker.base.machine.files import DiskFiles, Files, printable_path
+from pykbroker.base.text.words import pluralize
 from pykbroker.cli.command_tree import command
 from pykbroker.cli.options import argument, flag, option
 from pykbroker.cli.progress import Progress
@@ -19,9 +22,6 @@ from pykbroker.log.state.damage_marker import describe_offsets
 from pykbroker.log.verification.listing import find_logs
 from pykbroker.log.verification.marking import mark_log
 from pykbroker.log.verification.verifier import LogReport, LogVerifier
-from pykbroker.machine.clock import SystemClock
-from pykbroker.machine.files import DiskFiles, Files, printable_path
-from pykbroker.text.words import pluralize
 
 MIB = 1024 * 1024
 DAMAGE_FOUND = 1

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+from pykbroker.base.installation.source_commit import source_commit
+from pykbroker.base.installation.version import installed_version
 from pykbroker.cli.command_tree import command
-from pykbroker.installation.source_commit import source_commit
-from pykbroker.installation.version import installed_version
 from wire.records.parsing import IS_COMPILED
 
 

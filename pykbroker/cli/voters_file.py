@@ -12,14 +12,14 @@ from collections.abc import Callable
 
 import trio
 
+from pykbroker.base.machine.threads import run_abandonable
+from pykbroker.base.program_log import get_logger
 from pykbroker.config.file_view import HOST_FILES
 from pykbroker.config.kraft_quorum import VOTERS, Voter, parse_voters
 from pykbroker.config.loading import LoadedSettings
 from pykbroker.config.normalization import has_placeholder, normalize_value, with_canonical_names
 from pykbroker.config.properties import parse_properties_file
 from pykbroker.errors import StartError
-from pykbroker.machine.threads import run_abandonable
-from pykbroker.program_log import get_logger
 
 logger = get_logger("pykbroker.settings")
 

@@ -11,8 +11,17 @@ import sys
 from contextlib import ExitStack
 from functools import partial
 
-from pykbroker import program_log
 from pykbroker.assembly.process import run_loop
+from pykbroker.base import program_log
+from pykbroker.base.machine.files import DiskFiles
+from pykbroker.base.machine.world import real_world
+from pykbroker.base.processes.ready_notification import (
+    SWITCH_INTERVAL_S,
+)
+from pykbroker.base.processes.service import drop_root, ignore_hangup_without_terminal
+from pykbroker.base.processes.this_process import raise_open_files_limit
+from pykbroker.base.program_log import get_logger
+from pykbroker.base.tls.resumption import check_resumed_sessions
 from pykbroker.cli.command_tree import command
 from pykbroker.cli.options import option
 from pykbroker.cli.server_options import READY_FD
@@ -21,17 +30,8 @@ from pykbroker.config.data_directory import ignored_by_git
 from pykbroker.config.paths import DEFAULT_DATA_DIR, layout_of
 from pykbroker.config.zookeeper_plan import ZooKeeperOptions, ZooKeeperPlan, plan_zookeeper
 from pykbroker.errors import ConfigError
-from pykbroker.machine.files import DiskFiles
-from pykbroker.machine.world import real_world
-from pykbroker.processes.ready_notification import (
-    SWITCH_INTERVAL_S,
-)
-from pykbroker.processes.service import drop_root, ignore_hangup_without_terminal
-from pykbroker.processes.this_process import raise_open_files_limit
-from pykbroker.program_log import get_logger
 from pykbroker.server.cluster.broker_stores import open_database, open_errors, serve_dedicated
 from pykbroker.server.net.binding import bind_option
-from pykbroker.tls.resumption import check_resumed_sessions
 from zk.server import Limits
 
 logger = get_logger(__name__)

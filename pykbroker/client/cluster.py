@@ -14,6 +14,9 @@ from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
 
+from pykbroker.base.machine import system
+from pykbroker.base.machine.clock import SystemClock
+from pykbroker.base.text.addresses import format_address, parse_addresses
 from pykbroker.client.connection import (
     DEFAULT_OPTIONS,
     REQUEST_TIMEOUT_S,
@@ -35,9 +38,6 @@ from pykbroker.client.errors import (
 )
 from pykbroker.client.settings import ClientSettings, read_client_settings
 from pykbroker.errors import ConfigError
-from pykbroker.machine import system
-from pykbroker.machine.clock import SystemClock
-from pykbroker.text.addresses import format_address, parse_addresses
 from wire.client_protocol import Response
 from wire.errors import ErrorCode, FrameError, WireError
 from wire.messages.api_versions import ApiVersionsRequest

@@ -11,14 +11,14 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, NamedTuple, NoReturn, cast
 
+from pykbroker.base.machine import system
+from pykbroker.base.machine.clock import SystemClock
+from pykbroker.base.machine.files import DiskFiles
+from pykbroker.base.machine.readiness import readiness
+from pykbroker.base.machine.tcp_options import detect_dead_peer
+from pykbroker.base.text.words import parse_list
 from pykbroker.client.errors import AuthenticationFailed, NoResponse
 from pykbroker.core.security.sasl_clients import CredentialsUnavailable, SaslClient, ServerVerificationError
-from pykbroker.machine import system
-from pykbroker.machine.clock import SystemClock
-from pykbroker.machine.files import DiskFiles
-from pykbroker.machine.readiness import readiness
-from pykbroker.machine.tcp_options import detect_dead_peer
-from pykbroker.text.words import parse_list
 from wire.client_protocol import ClientProtocol, Response
 from wire.errors import FrameError, WireError
 from wire.messages.sasl_authenticate import SaslAuthenticateRequest

@@ -7,12 +7,12 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from pykbroker.base.machine.clock import SystemClock
 from pykbroker.client.cluster import Cluster
 from pykbroker.client.errors import CommandError, print_notice
 from pykbroker.core.security.scram import make_salt, salted_password
 from pykbroker.core.security.scram_limits import MECHANISM_IDS, WARNING_PREFIX
 from pykbroker.errors import ExitCode
-from pykbroker.machine.clock import SystemClock
 from wire.messages.alter_user_scram_credentials import (
     AlterUserScramCredentialsRequest,
     ScramCredentialDeletion,

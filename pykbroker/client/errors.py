@@ -8,8 +8,8 @@ from typing import Any
 
 import click
 
+from pykbroker.base.text.terminal import escape_lines
 from pykbroker.errors import ExitCode, StartError
-from pykbroker.text.terminal import escape_lines
 from wire.errors import ErrorCode, FrameError
 
 HINTS = {
@@ -164,7 +164,7 @@ def known_cause(error: Exception) -> str | None:
     if isinstance(error, socket.gaierror):
         return f"the host name does not resolve; {ADDRESS_HINT}"
     if isinstance(error, ssl.SSLCertVerificationError):
-        from pykbroker.tls.certificate_errors import describe_rejection  # noqa: PLC0415
+        from pykbroker.base.tls.certificate_errors import describe_rejection  # noqa: PLC0415
 
         return f"{describe_rejection(error)} (give client settings with --command-config FILE)"
     if isinstance(error, ssl.SSLError) and "_ALERT_" in (reason := getattr(error, "reason", None) or ""):

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, NamedTuple
 
+from pykbroker.base.text.words import closest_name
 from pykbroker.client import TopicPartition
 from pykbroker.client.cluster import Cluster
 from pykbroker.client.errors import CommandError, NotFound, error_of, require_success
@@ -24,7 +25,6 @@ from pykbroker.client.group_requests import (
     send_to_coordinators,
 )
 from pykbroker.errors import ApiError
-from pykbroker.text.words import closest_name
 from wire.errors import WireError
 from wire.messages.consumer_group_describe import ConsumerGroupDescribeRequest
 from wire.messages.delete_groups import DeleteGroupsRequest

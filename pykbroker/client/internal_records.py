@@ -16,10 +16,10 @@ from functools import cache
 from types import ModuleType
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from pykbroker.base.uuids import format_uuid
 from pykbroker.client.errors import CommandError
 from pykbroker.core.transactions.states import STATE_BY_NUMBER
 from pykbroker.core.version_prefix import read_prefix
-from pykbroker.uuids import format_uuid
 from wire.errors import WireError
 from wire.schema import Array, Field, Group, Message, Uuid
 from wire.stored import (

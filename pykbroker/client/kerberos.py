@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 from collections.abc import Mapping
 
+from pykbroker.base.text.files import read_text
 from pykbroker.config.broker import BrokerConfig
 from pykbroker.config.jaas import KERBEROS_MODULE, parse_sections
 from pykbroker.config.jvm_options import JAAS_PROPERTY, KRB5_PROPERTY, system_properties
@@ -21,7 +22,6 @@ from pykbroker.credentials.kerberos_credentials import kerberos_credentials
 from pykbroker.credentials.kerberos_library import CONFIG_FILE
 from pykbroker.credentials.sasl_credentials import SaslCredentials
 from pykbroker.errors import ConfigError
-from pykbroker.text.files import read_text
 
 DEFAULT_SERVICE = "kafka"  # As in librdkafka and kafka-python.
 SECTION = "KafkaClient"

@@ -20,12 +20,12 @@ from collections import defaultdict, deque
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
+from pykbroker.base.machine.clock import SystemClock
 from pykbroker.client import TopicPartition
 from pykbroker.client.cluster import Cluster
 from pykbroker.client.errors import CommandError, broker_error
 from pykbroker.client.group_offsets import PartitionLag, existing_topics
 from pykbroker.client.topic_lookup import EARLIEST, list_offsets, partitions_by_key
-from pykbroker.machine.clock import SystemClock
 from wire.errors import WireError
 from wire.messages.fetch import FetchPartition, FetchRequest, FetchTopic, PartitionData
 from wire.records.visible import next_fetch_offset, visible_records

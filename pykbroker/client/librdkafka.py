@@ -12,6 +12,9 @@ from typing import TYPE_CHECKING, Any
 
 from confluent_kafka import KafkaError, KafkaException, libversion
 
+from pykbroker.base.installation.install_commands import install_command
+from pykbroker.base.machine.clock import SystemClock
+from pykbroker.base.machine.files import DiskFiles
 from pykbroker.client.cluster import Cluster
 from pykbroker.client.errors import CommandError, broker_error, print_notice
 from pykbroker.client.setting_names import to_librdkafka
@@ -19,9 +22,6 @@ from pykbroker.client.settings import CERTIFICATE_VERIFICATION, HOSTNAME_VERIFIC
 from pykbroker.config.jaas import PLAIN_MODULE, SCRAM_MODULE, module_options
 from pykbroker.core.security.unsecured_tokens import create_token, extensions_of
 from pykbroker.errors import ExitCode
-from pykbroker.installation.install_commands import install_command
-from pykbroker.machine.clock import SystemClock
-from pykbroker.machine.files import DiskFiles
 
 if TYPE_CHECKING:
     from pykbroker.client.settings import ClientSettings
@@ -143,9 +143,9 @@ def security_settings(client: ClientSettings) -> dict[str, Any]:
 
 def tls_settings(client: ClientSettings) -> dict[str, Any]:
     """Convert key stores of any type to PEM. Our own client has already validated them."""
+    from pykbroker.base.tls.cipher_suites import openssl_name  # noqa: PLC0415
+    from pykbroker.base.tls.keystores import to_pem  # noqa: PLC0415
     from pykbroker.credentials.tls_settings import read_key_store, read_trust_store  # noqa: PLC0415
-    from pykbroker.tls.cipher_suites import openssl_name  # noqa: PLC0415
-    from pykbroker.tls.keystores import to_pem  # noqa: PLC0415
 
     settings, files = client.as_listener_settings(), DiskFiles()
     converted: dict[str, Any] = {
@@ -184,8 +184,8 @@ def fetch_token(client: ClientSettings) -> Token:
     """Fetch a token from the provider, or create an unsigned one. Raise ConfigError or OSError."""
     import trio  # noqa: PLC0415
 
+    from pykbroker.base.machine.world import real_world  # noqa: PLC0415
     from pykbroker.credentials import oauth_tokens  # noqa: PLC0415
-    from pykbroker.machine.world import real_world  # noqa: PLC0415
 
     settings = client.as_listener_settings()
     options = oauth_tokens.unsigned_token_options(settings)

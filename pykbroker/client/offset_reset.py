@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
+from pykbroker.base.text.words import strip_list_spaces
 from pykbroker.client import TopicPartition
 from pykbroker.client.cluster import Cluster
 from pykbroker.client.errors import CommandError
@@ -12,7 +13,6 @@ from pykbroker.client.group_descriptions import describe_group, find_group, requ
 from pykbroker.client.group_offsets import committed_offsets, current_offsets, existing_topics
 from pykbroker.client.offset_target import Target, resolve_target
 from pykbroker.client.topic_lookup import require_leaders, require_topics
-from pykbroker.text.words import strip_list_spaces
 
 if TYPE_CHECKING:
     from collections.abc import Set as AbstractSet

@@ -7,12 +7,12 @@ from collections.abc import Mapping, Sequence
 from datetime import datetime
 from typing import TYPE_CHECKING, NamedTuple
 
+from pykbroker.base.machine.clock import SystemClock
+from pykbroker.base.text.times import EXAMPLE, AmbiguousTime, parse_time
 from pykbroker.client import TopicPartition
 from pykbroker.client.cluster import Cluster
 from pykbroker.client.errors import CommandError, print_notice
 from pykbroker.client.topic_lookup import EARLIEST, LATEST, list_offsets
-from pykbroker.machine.clock import SystemClock
-from pykbroker.text.times import EXAMPLE, AmbiguousTime, parse_time
 
 if TYPE_CHECKING:
     from pykbroker.client.read_ends import ReadableEnds

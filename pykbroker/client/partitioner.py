@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from pykbroker.machine.clock import SystemClock
+from pykbroker.base.machine.clock import SystemClock
 
 SEED = 0x9747B28C
 MULTIPLIER = 0x5BD1E995

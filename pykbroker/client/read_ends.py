@@ -21,6 +21,7 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING, NamedTuple
 
+from pykbroker.base.text.words import join_first
 from pykbroker.client import TopicPartition
 from pykbroker.client.cluster import Cluster, attempts
 from pykbroker.client.errors import CommandError, print_notice, require_success
@@ -34,7 +35,6 @@ from pykbroker.client.topic_lookup import (
     settled_offset_entries,
 )
 from pykbroker.client.transaction_requests import all_transactions, describe_producers
-from pykbroker.text.words import join_first
 from wire.errors import ErrorCode
 
 if TYPE_CHECKING:

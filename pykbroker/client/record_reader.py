@@ -10,11 +10,11 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from typing import NamedTuple
 
+from pykbroker.base.machine import system
+from pykbroker.base.machine.clock import SystemClock
 from pykbroker.client.cluster import RETRY_BACKOFF_S, Cluster
 from pykbroker.client.errors import BrokerUnavailable, CommandError, NotFound, broker_error, error_of
 from pykbroker.client.topic_lookup import EARLIEST, current_metadata, list_offsets, require_topics
-from pykbroker.machine import system
-from pykbroker.machine.clock import SystemClock
 from wire.errors import ErrorCode, WireError
 from wire.messages.fetch import FetchPartition, FetchRequest, FetchTopic, PartitionData
 from wire.records.compression import MAX_LIMIT

@@ -24,6 +24,9 @@ from confluent_kafka import (
 )
 from confluent_kafka import TopicPartition as LibraryPartition
 
+from pykbroker.base.machine.clock import SystemClock
+from pykbroker.base.processes.standard_streams import has_reader
+from pykbroker.base.text.java_patterns import compile_pattern
 from pykbroker.client import TopicPartition
 from pykbroker.client.cluster import Cluster, attempts
 from pykbroker.client.errors import CommandError, print_notice
@@ -40,9 +43,6 @@ from pykbroker.client.librdkafka import (
 from pykbroker.client.offset_target import parse_target, resolve_target
 from pykbroker.client.topic_lookup import all_topics, require_topics
 from pykbroker.client.topic_requests import auto_create_unless_typo
-from pykbroker.machine.clock import SystemClock
-from pykbroker.processes.standard_streams import has_reader
-from pykbroker.text.java_patterns import compile_pattern
 from wire.messages.api_versions import ApiVersionsRequest
 from wire.messages.describe_groups import DescribeGroupsRequest
 

@@ -16,6 +16,8 @@ from typing import NamedTuple
 
 from confluent_kafka import KafkaError, KafkaException, Producer
 
+from pykbroker.base.machine.clock import SystemClock
+from pykbroker.base.text.words import pluralize
 from pykbroker.client.cluster import Cluster
 from pykbroker.client.config_requests import TOPIC, describe_configs
 from pykbroker.client.errors import CommandError, print_notice
@@ -26,8 +28,6 @@ from pykbroker.client.librdkafka import (
     librdkafka_settings,
     upgrade_hint,
 )
-from pykbroker.machine.clock import SystemClock
-from pykbroker.text.words import pluralize
 
 DEFAULT_SETTINGS = {
     "partitioner": "murmur2_random",  # Partition keys as Java's producer does.

@@ -10,12 +10,12 @@ from collections import Counter
 from collections.abc import Mapping
 from typing import NamedTuple
 
+from pykbroker.base.machine.clock import SystemClock
+from pykbroker.base.text.words import format_bytes, parse_list
 from pykbroker.client.cluster import Cluster
 from pykbroker.client.config_requests import describe_topic_configs
 from pykbroker.client.errors import CommandError
 from pykbroker.client.record_chunks import RecordChunk
-from pykbroker.machine.clock import SystemClock
-from pykbroker.text.words import format_bytes, parse_list
 from wire.records.json_lines import LOG_APPEND_TIME
 
 UNLIMITED = -1

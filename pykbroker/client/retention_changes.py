@@ -11,6 +11,8 @@ from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING
 
+from pykbroker.base.machine.clock import SystemClock
+from pykbroker.base.text.words import format_bytes, join_first, pluralize
 from pykbroker.client import TopicPartition
 from pykbroker.client.cluster import Cluster
 from pykbroker.client.config_requests import BROKER, TOPIC, describe_configs, target_node
@@ -26,8 +28,6 @@ from pykbroker.client.topic_lookup import (
     require_leaders,
     require_topics,
 )
-from pykbroker.machine.clock import SystemClock
-from pykbroker.text.words import format_bytes, join_first, pluralize
 from wire.messages.describe_configs import DescribeConfigsRequest, DescribeConfigsResource
 
 if TYPE_CHECKING:

@@ -18,6 +18,9 @@ import re
 from collections.abc import Mapping
 from typing import TYPE_CHECKING
 
+from pykbroker.base.text.files import read_text
+from pykbroker.base.text.paths import parse_path
+from pykbroker.base.text.words import closest_name, strip_quotes
 from pykbroker.client.errors import print_notice
 from pykbroker.client.security_settings import ignored_security_settings
 from pykbroker.client.setting_names import (
@@ -31,13 +34,10 @@ from pykbroker.config.listener_settings import ListenerSettings
 from pykbroker.config.listeners import PROTOCOLS
 from pykbroker.config.properties import parse_properties_file
 from pykbroker.errors import ConfigError, ExitCode, StartError
-from pykbroker.text.files import read_text
-from pykbroker.text.paths import parse_path
-from pykbroker.text.words import closest_name, strip_quotes
 
 if TYPE_CHECKING:
+    from pykbroker.base.machine.clock import Clock
     from pykbroker.credentials.sasl_credentials import SaslCredentials
-    from pykbroker.machine.clock import Clock
 
 FILE_SETTINGS = {
     "ssl.certificate.location": "ssl.keystore.certificate.chain",
@@ -124,8 +124,8 @@ class ClientSettings:
         from pykbroker.credentials.sasl_credentials import credentials_from_jaas, password_credentials  # noqa: PLC0415
 
         if self.mechanism == "OAUTHBEARER":
+            from pykbroker.base.machine.world import real_world  # noqa: PLC0415
             from pykbroker.credentials.oauth_tokens import oauth_credentials  # noqa: PLC0415
-            from pykbroker.machine.world import real_world  # noqa: PLC0415
 
             return oauth_credentials(self.as_listener_settings(), real_world(), self.provider_tls_options)
         if self.mechanism == "GSSAPI":

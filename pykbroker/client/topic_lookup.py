@@ -8,11 +8,11 @@ from collections.abc import Collection, Iterable, Sequence
 from copy import copy
 from typing import TYPE_CHECKING, Any
 
+from pykbroker.base.text.words import closest_name, join_first
 from pykbroker.client import TopicPartition
 from pykbroker.client.cluster import Cluster, attempts
 from pykbroker.client.errors import CommandError, NotFound, broker_error
 from pykbroker.core.cluster.topics import invalid_topic_name
-from pykbroker.text.words import closest_name, join_first
 from wire.errors import ErrorCode
 from wire.messages.describe_topic_partitions import (
     Cursor,

@@ -6,9 +6,9 @@ import re
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, NamedTuple
 
+from pykbroker.base.text.words import parse_list
 from pykbroker.config.values import parse
 from pykbroker.errors import ConfigError
-from pykbroker.text.words import parse_list
 
 if TYPE_CHECKING:
     from pykbroker.config.broker import BrokerConfig

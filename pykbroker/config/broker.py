@@ -15,12 +15,12 @@ from collections.abc import Iterable, Mapping
 from itertools import dropwhile
 from typing import TYPE_CHECKING
 
+from pykbroker.base.machine.memory import usable_memory_bytes
 from pykbroker.config.behavior import NATIVE
 from pykbroker.config.config_entry import ConfigEntry, ConfigSource, ConfigSynonym
 from pykbroker.config.setting import READ_ONLY, Setting, Table
 from pykbroker.config.tables import BROKER, plugins
 from pykbroker.config.values import TYPE_CODES, TypedValues, Value, render
-from pykbroker.machine.memory import usable_memory_bytes
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -15,12 +15,12 @@ import os
 import re
 from collections.abc import Callable, Mapping
 
+from pykbroker.base.text.java_patterns import compile_pattern
+from pykbroker.base.text.paths import is_within
+from pykbroker.base.text.words import parse_list
 from pykbroker.config.file_view import HOST_FILES, FileView
 from pykbroker.config.properties import parse_properties
 from pykbroker.errors import ConfigError
-from pykbroker.text.java_patterns import compile_pattern
-from pykbroker.text.paths import is_within
-from pykbroker.text.words import parse_list
 
 PROVIDERS = "config.providers"
 PACKAGE = "org.apache.kafka.common.config.provider."

@@ -12,10 +12,10 @@ import re
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 
+from pykbroker.base.machine.files import Files
+from pykbroker.base.text.gitignore import GITIGNORE, GITIGNORE_TEXT
 from pykbroker.config.paths import STORE_DATA_NAME
 from pykbroker.errors import ExitCode, StartError
-from pykbroker.machine.files import Files
-from pykbroker.text.gitignore import GITIGNORE, GITIGNORE_TEXT
 
 PARTITION_NAME = re.compile(r".+-\d+")
 COMPOSE_MARKER = ".compose"

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import os
 
-from pykbroker.text.files import read_text
-from pykbroker.text.paths import parse_path
+from pykbroker.base.text.files import read_text
+from pykbroker.base.text.paths import parse_path
 
 
 class FileView:
@@ -27,7 +27,7 @@ class FileView:
             return file.read()
 
     def read_text(self, path: str, named_by: str, errors: str = "strict") -> str:
-        """Return the text of a file, or raise StartError. See `pykbroker.text.files.read_text`."""
+        """Return the text of a file, or raise StartError. See `pykbroker.base.text.files.read_text`."""
         return read_text(path, named_by, errors)
 
 

@@ -22,10 +22,10 @@ import re
 from collections.abc import Mapping
 from contextlib import suppress
 
+from pykbroker.base.text.words import strip_quotes
 from pykbroker.config.listeners import ListenerAddress, parse_listeners
 from pykbroker.config.property_lines import PropertyLine, escaped_line
 from pykbroker.errors import ConfigError
-from pykbroker.text.words import strip_quotes
 
 CLUSTER_IDS = ("CLUSTER_ID", "KAFKA_CLUSTER_ID", "KAFKA_KRAFT_CLUSTER_ID")
 INITIAL_CONTROLLERS = ("KAFKA_INITIAL_CONTROLLERS", "KAFKA_CFG_INITIAL_CONTROLLERS")

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import re
 
+from pykbroker.base.text.words import strip_quotes
 from pykbroker.config.file_view import FileView
 from pykbroker.config.jaas import parse_sections
-from pykbroker.text.words import strip_quotes
 from wire.text_encoding import decode_text
 
 JAAS_PROPERTY = "java.security.auth.login.config"

@@ -13,10 +13,10 @@ import re
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, NamedTuple
 
+from pykbroker.base.program_log import get_logger
+from pykbroker.base.text.words import closest_name
 from pykbroker.config.jaas import KERBEROS_MODULE, login_options
 from pykbroker.errors import ConfigError
-from pykbroker.program_log import get_logger
-from pykbroker.text.words import closest_name
 
 if TYPE_CHECKING:
     from pykbroker.config.listener_settings import ListenerSettings

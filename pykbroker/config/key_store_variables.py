@@ -14,10 +14,10 @@ import os
 import re
 from collections.abc import Mapping
 
+from pykbroker.base.text.words import strip_quotes
 from pykbroker.config.file_view import HOST_FILES, FileView
 from pykbroker.config.property_lines import PropertyLine, escaped_line, verbatim_line
 from pykbroker.errors import ConfigError
-from pykbroker.text.words import strip_quotes
 
 SECRETS_DIR = "/etc/kafka/secrets"
 SECRET_VARIABLES = {

@@ -10,6 +10,8 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Sequence
 from typing import NamedTuple
 
+from pykbroker.base.text.addresses import bracket_host, parse_host_port
+from pykbroker.base.text.words import parse_list
 from pykbroker.config.broker import BrokerConfig
 from pykbroker.config.image_variables import LOOPBACK
 from pykbroker.config.listeners import (
@@ -20,8 +22,6 @@ from pykbroker.config.listeners import (
     parse_listeners,
 )
 from pykbroker.errors import ConfigError
-from pykbroker.text.addresses import bracket_host, parse_host_port
-from pykbroker.text.words import parse_list
 
 VOTERS = "controller.quorum.voters"
 SERVERS = "controller.quorum.bootstrap.servers"

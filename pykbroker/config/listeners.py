@@ -10,9 +10,9 @@ from __future__ import annotations
 from collections.abc import Container
 from typing import TYPE_CHECKING, NamedTuple
 
+from pykbroker.base.text.addresses import bracket_host, split_address
+from pykbroker.base.text.words import parse_list
 from pykbroker.errors import ConfigError
-from pykbroker.text.addresses import bracket_host, split_address
-from pykbroker.text.words import parse_list
 
 if TYPE_CHECKING:
     from pykbroker.config.broker import BrokerConfig

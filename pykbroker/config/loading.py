@@ -16,6 +16,8 @@ from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from typing import NamedTuple
 
+from pykbroker.base.text.addresses import split_address
+from pykbroker.base.text.words import parse_list
 from pykbroker.config import image_variables
 from pykbroker.config import paths as data_paths
 from pykbroker.config.authorizer import authorizer_settings, missing_authorizer_warnings
@@ -46,8 +48,6 @@ from pykbroker.config.startup_notes import StartupNotes, collect_notes
 from pykbroker.config.tables import BROKER
 from pykbroker.config.unenforced import unenforced_settings
 from pykbroker.errors import ConfigError, ExitCode, StartError
-from pykbroker.text.addresses import split_address
-from pykbroker.text.words import parse_list
 
 MOUNTED_FILES = "/mnt/shared/config/server.properties", "/bitnami/kafka/config/server.properties"
 """The files that Apache's and Bitnami's images read by default. With Bitnami's, KAFKA_* variables are ignored."""

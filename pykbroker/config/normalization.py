@@ -5,12 +5,12 @@ from __future__ import annotations
 import os
 from collections.abc import Mapping
 
+from pykbroker.base.text.paths import parse_path
+from pykbroker.base.text.words import match_name, parse_list, strip_quotes
 from pykbroker.config.broker import PLUGIN_SETTINGS, base_setting
 from pykbroker.config.builtin_classes import SHORT_NAMES
 from pykbroker.config.tables import BROKER
 from pykbroker.errors import ConfigError
-from pykbroker.text.paths import parse_path
-from pykbroker.text.words import match_name, parse_list, strip_quotes
 
 PATH_SUFFIXES = ("log.dir", "log.dirs", ".location")
 """The suffixes of settings whose values are paths."""

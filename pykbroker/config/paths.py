@@ -14,8 +14,8 @@ import os
 from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
+from pykbroker.base.text.paths import is_within, parse_path
 from pykbroker.errors import ConfigError, ExitCode, StartError
-from pykbroker.text.paths import is_within, parse_path
 
 METADATA_LOG_DIR = "metadata.log.dir"
 DEFAULT_DATA_DIR = "pykbroker-data"

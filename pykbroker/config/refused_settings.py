@@ -9,11 +9,11 @@ from __future__ import annotations
 
 from collections.abc import Container, Mapping
 
+from pykbroker.base.text.words import closest_name
 from pykbroker.config import builtin_classes
 from pykbroker.config.broker import base_setting
 from pykbroker.config.setting import REFUSAL_REASONS
 from pykbroker.errors import ConfigError
-from pykbroker.text.words import closest_name
 
 ACCESS_SETTINGS = ("authorizer.class.name", "listener.security.protocol.map", "ssl.client.auth")
 """The settings whose misspelling would leave the broker open."""

@@ -12,11 +12,11 @@ from collections.abc import Mapping
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
+from pykbroker.base.program_log import get_logger
 from pykbroker.config import values
 from pykbroker.config.kafka_messages import RejectedValue, invalid_value, validator_message
 from pykbroker.config.setting import Setting, Table
 from pykbroker.errors import ConfigError
-from pykbroker.program_log import get_logger
 
 if TYPE_CHECKING:
     from pykbroker.config.broker import BrokerConfig

@@ -13,6 +13,7 @@ from collections.abc import Mapping
 from contextlib import suppress
 from hmac import compare_digest
 
+from pykbroker.base.text.words import parse_list, strip_quotes
 from pykbroker.config.file_view import HOST_FILES, FileView
 from pykbroker.config.jaas import (
     PLAIN_MODULE,
@@ -25,7 +26,6 @@ from pykbroker.config.jaas import (
 from pykbroker.config.jvm_options import KRB5_PROPERTY, system_properties
 from pykbroker.config.property_lines import PropertyLine, escaped_line
 from pykbroker.errors import ConfigError
-from pykbroker.text.words import parse_list, strip_quotes
 from wire.text_encoding import decode_text
 
 JAAS = "sasl.jaas.config"

@@ -22,9 +22,9 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 
+from pykbroker.base.text.words import closest_name
 from pykbroker.config import values
 from pykbroker.config.values import Value
-from pykbroker.text.words import closest_name
 
 UNITS = {"ms": "milliseconds", "seconds": "seconds", "minutes": "minutes", "hours": "hours", "bytes": "bytes"}
 """The unit of a setting, by the last word of its name."""

@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
+from pykbroker.base.program_log import get_logger
 from pykbroker.config.setting import Table
-from pykbroker.program_log import get_logger
 
 logger = get_logger(__name__)
 

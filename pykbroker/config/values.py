@@ -20,7 +20,7 @@ from __future__ import annotations
 import re
 from decimal import Decimal
 
-from pykbroker.text.words import parse_bool
+from pykbroker.base.text.words import parse_bool
 
 Value = bool | int | float | str | list[str] | None
 

@@ -11,10 +11,10 @@ import re
 from collections.abc import Mapping
 from typing import NamedTuple
 
+from pykbroker.base.text.words import parse_list
 from pykbroker.config.file_view import HOST_FILES, FileView
 from pykbroker.config.properties import parse_properties_file
 from pykbroker.errors import ConfigError
-from pykbroker.text.words import parse_list
 
 DEFAULT_CLIENT_PORT = 2181
 MAX_SERVER_ID = 125  # Session IDs begin with the server's ID, and 126 marks the sessions of embedded stores.

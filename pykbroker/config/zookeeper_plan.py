@@ -6,11 +6,11 @@ import os
 from collections.abc import Mapping
 from typing import NamedTuple
 
+from pykbroker.base.text.addresses import bracket_host, split_address
 from pykbroker.config import zoo_cfg, zookeeper_variables
 from pykbroker.config.image_variables import is_running_in_container
 from pykbroker.config.zoo_cfg import WILDCARD_HOSTS, ZooCfg
 from pykbroker.errors import ConfigError
-from pykbroker.text.addresses import bracket_host, split_address
 from zk.sessions import session_timeout_range
 
 DEFAULT_DATA_DIR = "./pykbroker-data/zk"

@@ -17,11 +17,11 @@ import os
 import re
 from collections.abc import Iterator, Mapping
 
+from pykbroker.base.text.words import parse_list, strip_quotes
 from pykbroker.config.file_view import HOST_FILES, FileView
 from pykbroker.config.jvm_options import JAAS_PROPERTY, jaas_sections, system_properties
 from pykbroker.config.zoo_cfg import SUPPORTED, Property, normalized
 from pykbroker.errors import ConfigError
-from pykbroker.text.words import parse_list, strip_quotes
 
 _PREFIX = re.compile(r"ZOO_CFG_(?!EXTRA$)|ZOO_|ZOOKEEPER_")
 _JVM_OPTIONS = re.compile(

@@ -19,10 +19,10 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from typing import NamedTuple
 
+from pykbroker.base.machine.clock import SystemClock
+from pykbroker.base.text.addresses import format_address
 from pykbroker.client.cluster import Cluster
 from pykbroker.client.errors import BrokerUnavailable
-from pykbroker.machine.clock import SystemClock
-from pykbroker.text.addresses import format_address
 from wire.messages.api_versions import ApiVersionsRequest
 
 PATIENCE_MS = 2000

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from typing import Any
 
+from pykbroker.base.text.addresses import format_address
 from pykbroker.client.cluster import Cluster
 from pykbroker.client.config_requests import BROKER, DEFAULT
 from pykbroker.client.errors import BrokerUnavailable, CommandError, NotFound
@@ -13,7 +14,6 @@ from pykbroker.client.quorum_requests import describe_quorum
 from pykbroker.console.access import has_authorizer
 from pykbroker.console.params import Params
 from pykbroker.console.topics import DETAIL_TIMEOUT_S, partition_health, setting_rows
-from pykbroker.text.addresses import format_address
 from wire.messages.metadata import MetadataRequest
 
 MAX_TOPICS = 200

@@ -5,6 +5,8 @@ from __future__ import annotations
 from datetime import UTC, timezone
 from functools import partial
 
+from pykbroker.base.text.times import EXAMPLE, parse_time
+from pykbroker.base.web.web_server import HttpError
 from pykbroker.client.cluster import Cluster
 from pykbroker.client.config_requests import TOPIC, alter_configs, describe_configs
 from pykbroker.client.errors import broker_error, require_success
@@ -18,8 +20,6 @@ from pykbroker.client.topic_requests import create_topic, delete_topics
 from pykbroker.console.params import Params
 from pykbroker.console.pending_changes import Change
 from pykbroker.console.topic_defaults import default_value
-from pykbroker.text.times import EXAMPLE, parse_time
-from pykbroker.web.web_server import HttpError
 
 MAX_INT16 = 2**15 - 1
 MAX_INT32 = 2**31 - 1

@@ -6,6 +6,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import TypeVar
 
+from pykbroker.base.text.addresses import format_address
 from pykbroker.client.cluster import Cluster, ConnectedBroker, bootstrap_addresses
 from pykbroker.client.connection import ConnectionOptions
 from pykbroker.client.errors import BrokerUnavailable
@@ -13,7 +14,6 @@ from pykbroker.client.settings import ClientSettings, read_client_settings
 from pykbroker.console.broker_monitor import Address, BrokerMonitor, Reachability
 from pykbroker.console.lag_history import LagHistory
 from pykbroker.server.peers.client_ids import OBSERVER_CLIENT_ID
-from pykbroker.text.addresses import format_address
 from wire.messages.metadata import MetadataRequest, MetadataResponse
 
 T = TypeVar("T")

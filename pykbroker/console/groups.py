@@ -6,6 +6,7 @@ from collections import deque
 from collections.abc import Iterable, Sequence
 from typing import Any
 
+from pykbroker.base.machine.clock import SystemClock
 from pykbroker.client.cluster import Cluster
 from pykbroker.client.errors import CommandError
 from pykbroker.client.group_descriptions import ListedGroup, describe_group, find_groups, list_all_groups
@@ -17,7 +18,6 @@ from pykbroker.client.topic_lookup import require_topics, topic_metadata
 from pykbroker.console.access import has_authorizer
 from pykbroker.console.params import Params
 from pykbroker.core.cluster.topics import OFFSETS_TOPIC
-from pykbroker.machine.clock import SystemClock
 from wire.messages.metadata import MetadataRequest
 
 MAX_GROUPS = 50  # per response

@@ -6,7 +6,7 @@ import codecs
 import re
 from typing import Any
 
-from pykbroker.web.web_server import HttpError
+from pykbroker.base.web.web_server import HttpError
 
 CONTROL_CHARACTER = re.compile("[\x00-\x08\x0b\x0c\x0e-\x1f\x7f]")
 

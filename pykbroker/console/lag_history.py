@@ -6,7 +6,7 @@ import threading
 from collections import OrderedDict
 from collections.abc import Mapping
 
-from pykbroker.machine.clock import SystemClock
+from pykbroker.base.machine.clock import SystemClock
 
 MAX_GROUPS = 1000
 MAX_POINTS = 600  # More than an hour at one sample per 10 s.

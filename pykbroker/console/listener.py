@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
+from pykbroker.base.machine.clock import SystemClock
+from pykbroker.base.machine.localhost import LOCALHOST
+from pykbroker.base.web.lazy_port import LOOPBACK_NAMES, LazyPort
 from pykbroker.console.server import ConsoleServer
 from pykbroker.errors import ExitCode, StartError
-from pykbroker.machine.clock import SystemClock
-from pykbroker.machine.localhost import LOCALHOST
 from pykbroker.server.net.binding import explain_bind_error
-from pykbroker.web.lazy_port import LOOPBACK_NAMES, LazyPort
 
 if TYPE_CHECKING:
     from pykbroker.console.routes import ConsoleApi

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
+from pykbroker.base.web.web_server import HttpError
 from pykbroker.console.json_bytes import bytes_from_json, encode_utf8
-from pykbroker.web.web_server import HttpError
 from wire.records.record import Header
 
 if TYPE_CHECKING:

@@ -11,11 +11,11 @@ import threading
 from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from pykbroker.base.machine.clock import SystemClock
 from pykbroker.client.cluster import Cluster
 from pykbroker.client.errors import CommandError
 from pykbroker.client.topic_lookup import require_topics
 from pykbroker.console.params import Params
-from pykbroker.machine.clock import SystemClock
 from wire.messages.metadata import MetadataRequest
 
 if TYPE_CHECKING:

@@ -10,6 +10,8 @@ from collections.abc import Iterator, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
+from pykbroker.base.machine.clock import SystemClock
+from pykbroker.base.web.web_server import HttpError
 from pykbroker.client.cluster import RETRY_TIMEOUT_MS, Cluster
 from pykbroker.client.partitioner import partition_for_key
 from pykbroker.client.record_writer import RecordWriter
@@ -19,10 +21,8 @@ from pykbroker.console.opened_record import read_record, record_document, schema
 from pykbroker.console.params import Params
 from pykbroker.console.pending_changes import Change
 from pykbroker.console.schemas import registry_of
-from pykbroker.machine.clock import SystemClock
 from pykbroker.registry.values.framing import HEADERS
 from pykbroker.registry.values.serde import Serializer, reserialize
-from pykbroker.web.web_server import HttpError
 from wire.records.record import Header, Record
 
 if TYPE_CHECKING:

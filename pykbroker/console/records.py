@@ -8,6 +8,8 @@ from contextlib import contextmanager
 from itertools import islice
 from typing import TYPE_CHECKING, Any
 
+from pykbroker.base.machine.clock import SystemClock
+from pykbroker.base.web.web_server import HttpError
 from pykbroker.client.cluster import Cluster
 from pykbroker.client.errors import NotFound
 from pykbroker.client.offset_target import OffsetRange, Target, resolve_target
@@ -28,8 +30,6 @@ from pykbroker.console.params import Params
 from pykbroker.console.scan_cursor import Cursor
 from pykbroker.console.text_search import Match, TextSearch
 from pykbroker.console.topic_scan import PartitionScan, Row, TopicScan
-from pykbroker.machine.clock import SystemClock
-from pykbroker.web.web_server import HttpError
 from wire.records.record import Record
 
 if TYPE_CHECKING:

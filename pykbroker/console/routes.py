@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from pykbroker.base.web.web_server import HttpError
 from pykbroker.client.cluster import Cluster
 from pykbroker.client.errors import AuthenticationFailed, BrokerUnavailable, NotFound
 from pykbroker.client.settings import ClientSettings
@@ -25,7 +26,6 @@ from pykbroker.console.client_requests import list_requests, show_request
 from pykbroker.console.params import Params
 from pykbroker.console.pending_changes import apply_change, previewed
 from pykbroker.errors import ExitCode, StartError
-from pykbroker.web.web_server import HttpError
 
 if TYPE_CHECKING:
     from pykbroker.registry.values.client import RegistryClient

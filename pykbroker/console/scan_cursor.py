@@ -12,7 +12,7 @@ import re
 from collections.abc import Collection, Mapping, Sequence
 from typing import NamedTuple
 
-from pykbroker.web.web_server import HttpError
+from pykbroker.base.web.web_server import HttpError
 
 SYNTAX = re.compile(r"((?:\d{1,10}:\d{1,19}(?:,|(?=/)))*)/([0-9a-f]+)", re.ASCII)
 POSITION = re.compile(r"(\d+):(\d+)")

@@ -2,7 +2,7 @@
 
 Its defences against other web pages and other users:
 
-- On a loopback address, it accepts only loopback host names, which prevents DNS rebinding (web/host_check.py).
+- On a loopback address, it accepts only loopback host names, which prevents DNS rebinding (base/web/host_check.py).
 - It rejects a foreign Origin, and a body that is not declared as JSON, which any page could send (CSRF).
 - If it listens on another address or holds broker credentials, the API requires the token from the console's link.
 - The Content Security Policy lets the page load files and run scripts from this server only.
@@ -17,12 +17,12 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import parse_qsl, unquote
 
+from pykbroker.base.program_log import get_logger
+from pykbroker.base.web.host_check import HostCheck
+from pykbroker.base.web.lazy_port import LazyPort
+from pykbroker.base.web.web_server import HttpError, WebHandler, WebServer
 from pykbroker.console.routes import ConsoleApi, status_of
 from pykbroker.errors import StartError
-from pykbroker.program_log import get_logger
-from pykbroker.web.host_check import HostCheck
-from pykbroker.web.lazy_port import LazyPort
-from pykbroker.web.web_server import HttpError, WebHandler, WebServer
 
 logger = get_logger(__name__)
 

@@ -15,8 +15,8 @@ from dataclasses import dataclass, field
 from heapq import heappop, heappush
 from typing import Any, NamedTuple
 
+from pykbroker.base.machine.clock import Clock
 from pykbroker.console.chunk_reader import ChunkReader, RecordChunk
-from pykbroker.machine.clock import Clock
 from wire.records.record import Record
 
 MAX_PARTITIONS = 100  # per round

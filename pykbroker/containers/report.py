@@ -10,8 +10,8 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
+from pykbroker.base.program_log import get_logger
 from pykbroker.errors import ExitCode, StartError
-from pykbroker.program_log import get_logger
 
 logger = get_logger(__package__)
 

@@ -23,9 +23,9 @@ from yaml import (
     parse,
 )
 
+from pykbroker.base.program_log import get_logger
+from pykbroker.base.text.files import read_text
 from pykbroker.errors import ExitCode, StartError, shorten
-from pykbroker.program_log import get_logger
-from pykbroker.text.files import read_text
 
 try:  # Compose's parser is a port of libyaml. Unlike the Python one, it accepts a tab after a value.
     from yaml import CBaseLoader as BaseLoader

@@ -4,7 +4,7 @@ Python's `re` backtracks, so `(a+)+b` would block the event loop practically for
 expression to an NFA and track the set of its active instructions (Thompson's algorithm). Transitions between sets are
 cached as a lazy DFA, so matching many texts costs one dict lookup per character.
 
-Compiling and matching are generators that yield wherever other tasks may run. The matcher of text/bounded_match.py does
+Compiling and matching are generators that yield wherever other tasks may run. The matcher of base/text/bounded_match.py does
 not serve here: it has Java's syntax, caches nothing between texts, cannot yield, and may give up.
 """
 
@@ -14,8 +14,8 @@ from array import array
 from itertools import chain
 from typing import NamedTuple
 
-from pykbroker.text.re2_classes import CharacterClass
-from pykbroker.text.re2_compiler import (
+from pykbroker.base.text.re2_classes import CharacterClass
+from pykbroker.base.text.re2_compiler import (
     INSTRUCTION_BYTES,
     Assertion,
     Compiler,

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import os
 
+from pykbroker.base.installation.install_commands import extra_install_command
 from pykbroker.config.kerberos import MECHANISM
 from pykbroker.errors import ConfigError
-from pykbroker.installation.install_commands import extra_install_command
 
 CONFIG_FILE = "pykbroker.krb5.conf"
 BUILD_PACKAGES = (

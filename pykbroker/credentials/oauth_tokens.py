@@ -19,6 +19,13 @@ from typing import TYPE_CHECKING, NamedTuple
 
 import trio
 
+from pykbroker.base.web.url_fetch import (
+    FETCH_TIMEOUT_S,
+    DocumentUrl,
+    TrustFactory,
+    fetch_document,
+    parse_url,
+)
 from pykbroker.config.jaas import OAUTH_MODULE, login_options
 from pykbroker.core.security.jwts import InvalidToken, parse_jwt, time_claim
 from pykbroker.core.security.sasl_clients import CredentialsUnavailable
@@ -26,18 +33,11 @@ from pykbroker.core.security.unsecured_tokens import create_token, extensions_of
 from pykbroker.credentials.provider_tls import provider_tls
 from pykbroker.credentials.sasl_credentials import SaslCredentials
 from pykbroker.errors import ConfigError
-from pykbroker.web.url_fetch import (
-    FETCH_TIMEOUT_S,
-    DocumentUrl,
-    TrustFactory,
-    fetch_document,
-    parse_url,
-)
 from wire.text_encoding import decode_text
 
 if TYPE_CHECKING:
+    from pykbroker.base.machine.world import World
     from pykbroker.config.listener_settings import ListenerSettings
-    from pykbroker.machine.world import World
 
 URL = "sasl.oauthbearer.token.endpoint.url"
 MECHANISM = "OAUTHBEARER"

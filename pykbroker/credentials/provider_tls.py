@@ -10,18 +10,18 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import TYPE_CHECKING
 
+from pykbroker.base.machine.files import DiskFiles
 from pykbroker.config.broker import BrokerConfig
 from pykbroker.config.listener_settings import ListenerSettings
 from pykbroker.config.refused_settings import refusal_reason
 from pykbroker.config.tables import BROKER
 from pykbroker.credentials.tls_settings import client_context
 from pykbroker.errors import ConfigError
-from pykbroker.machine.files import DiskFiles
 
 if TYPE_CHECKING:
     from ssl import SSLContext
 
-    from pykbroker.web.url_fetch import TrustFactory
+    from pykbroker.base.web.url_fetch import TrustFactory
 
 
 def provider_tls(setting: str, options: Mapping[str, str]) -> TrustFactory | None:

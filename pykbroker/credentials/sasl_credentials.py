@@ -14,7 +14,7 @@ from pykbroker.core.security.scram import HASHES, make_salt
 from pykbroker.errors import ConfigError
 
 if TYPE_CHECKING:
-    from pykbroker.machine.clock import Clock
+    from pykbroker.base.machine.clock import Clock
 
 NONCE_BYTES = 17
 

@@ -12,20 +12,20 @@ from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, NamedTuple, Protocol
 
+from pykbroker.base.program_log import get_logger
+from pykbroker.base.text.paths import parse_path
+from pykbroker.base.tls import keystores
+from pykbroker.base.tls.cipher_suites import set_cipher_suites
+from pykbroker.base.tls.keystores import Identity, KeystoreError
+from pykbroker.base.tls.resumption import check_resumed_sessions
+from pykbroker.base.tls.same_subject import SameSubjectContext, is_mistaken_for_self_signed
+from pykbroker.base.tls.server_only_cas import trust_for_clients
+from pykbroker.base.tls.weak_certificates import allow_weak_certificates, find_weaknesses
 from pykbroker.errors import ConfigError
-from pykbroker.program_log import get_logger
-from pykbroker.text.paths import parse_path
-from pykbroker.tls import keystores
-from pykbroker.tls.cipher_suites import set_cipher_suites
-from pykbroker.tls.keystores import Identity, KeystoreError
-from pykbroker.tls.resumption import check_resumed_sessions
-from pykbroker.tls.same_subject import SameSubjectContext, is_mistaken_for_self_signed
-from pykbroker.tls.server_only_cas import trust_for_clients
-from pykbroker.tls.weak_certificates import allow_weak_certificates, find_weaknesses
 
 if TYPE_CHECKING:
+    from pykbroker.base.machine.files import Files
     from pykbroker.config.listener_settings import ListenerSettings
-    from pykbroker.machine.files import Files
 
 logger = get_logger(__name__)
 

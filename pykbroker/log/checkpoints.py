@@ -9,9 +9,9 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Iterator, Mapping
 
-from pykbroker.machine.files import Files, replace_atomically
-from pykbroker.partition_ids import TopicPartition
-from pykbroker.uuids import format_uuid, parse_uuid
+from pykbroker.base.machine.files import Files, replace_atomically
+from pykbroker.base.partition_ids import TopicPartition
+from pykbroker.base.uuids import format_uuid, parse_uuid
 
 RECOVERY_POINTS = "recovery-point-offset-checkpoint"
 LOG_STARTS = "log-start-offset-checkpoint"

@@ -14,7 +14,7 @@ from __future__ import annotations
 
 import errno
 
-from pykbroker.machine.files import File, FileLock, Files, replace_atomically
+from pykbroker.base.machine.files import File, FileLock, Files, replace_atomically
 
 
 class LogToken:

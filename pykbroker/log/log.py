@@ -56,6 +56,7 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, nullcontext, suppress
 from typing import NamedTuple
 
+from pykbroker.base.machine.files import OUT_OF_DESCRIPTORS, Buffer, Files, wait_for_busy_files
 from pykbroker.config.topic_settings import TopicSettings
 from pykbroker.errors import ApiError
 from pykbroker.log.batches.batch_file import LARGE_BATCH_BYTES, BatchFile
@@ -91,7 +92,6 @@ from pykbroker.log.segments.timestamp_search import (
     max_timestamp_record,
 )
 from pykbroker.log.state.producers import BatchMetadata
-from pykbroker.machine.files import OUT_OF_DESCRIPTORS, Buffer, Files, wait_for_busy_files
 from wire.errors import ErrorCode
 from wire.records.batch import NO_TIMESTAMP, PREFIX, PREFIX_SIZE, BatchHeader
 

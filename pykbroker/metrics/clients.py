@@ -9,9 +9,9 @@ import re
 from math import isfinite
 from typing import NamedTuple
 
+from pykbroker.base.machine.clock import Clock
+from pykbroker.base.machine.time_slice import TimeSlice
 from pykbroker.core.telemetry.pushed import PushedMetrics
-from pykbroker.machine.clock import Clock
-from pykbroker.machine.time_slice import TimeSlice
 from pykbroker.metrics.exposition import Sample, labels
 
 KAFKA_PREFIX = "org.apache.kafka."

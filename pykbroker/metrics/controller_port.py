@@ -17,9 +17,9 @@ from pykbroker.server.cluster.quorum_status import (
 )
 
 if TYPE_CHECKING:
+    from pykbroker.base.machine.world import World
     from pykbroker.config.broker import BrokerConfig
     from pykbroker.config.kraft_quorum import Voter
-    from pykbroker.machine.world import World
     from pykbroker.metrics.exposition import Family
     from pykbroker.server.cluster.controller_network import ControllerNetwork
 

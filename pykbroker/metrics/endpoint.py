@@ -12,28 +12,28 @@ from typing import TYPE_CHECKING, Protocol
 
 import trio
 
+from pykbroker.base.machine.clock import SystemClock
+from pykbroker.base.machine.files import DiskFiles
+from pykbroker.base.machine.localhost import LOCALHOST
+from pykbroker.base.processes.process_stats import GcTimer, IdleMeter, process_stats
+from pykbroker.base.program_log import get_logger
+from pykbroker.base.text.addresses import bracket_host, split_address
+from pykbroker.base.web.host_check import HostCheck
 from pykbroker.config.listener_settings import ListenerSettings
 from pykbroker.errors import ConfigError
-from pykbroker.machine.clock import SystemClock
-from pykbroker.machine.files import DiskFiles
-from pykbroker.machine.localhost import LOCALHOST
 from pykbroker.metrics import exposition, families, storage
 from pykbroker.metrics.exposition import Family
 from pykbroker.metrics.health import Notice
 from pykbroker.metrics.http import HttpRequest, HttpResponse, accepts_gzip, gzip_chunks, serve, text_response
-from pykbroker.processes.process_stats import GcTimer, IdleMeter, process_stats
-from pykbroker.program_log import get_logger
 from pykbroker.server.net.binding import bind_option
 from pykbroker.server.net.certificate_checks import validity_problem
 from pykbroker.server.net.certificate_reloader import CertificateReloader
 from pykbroker.server.net.listener_tls import ListenerTls
-from pykbroker.text.addresses import bracket_host, split_address
-from pykbroker.web.host_check import HostCheck
 
 if TYPE_CHECKING:
+    from pykbroker.base.machine.network import ListeningSocket
+    from pykbroker.base.machine.world import World
     from pykbroker.config.broker import BrokerConfig
-    from pykbroker.machine.network import ListeningSocket
-    from pykbroker.machine.world import World
     from pykbroker.server.cluster.quorum_status import ChangeStatus
 
 logger = get_logger(__name__)

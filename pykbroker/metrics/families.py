@@ -9,18 +9,18 @@ import re
 from collections.abc import Callable, Iterable, Iterator
 from typing import TYPE_CHECKING, NamedTuple
 
-from pykbroker.installation.version import installed_version
+from pykbroker.base.installation.version import installed_version
 from pykbroker.metrics.exposition import Family, Sample, counter, gauge, labels
 from pykbroker.metrics.snapshot import LogBounds, MetricsSnapshot, OffsetsRow, PartitionRow
 from zk.data import KeeperState
 
 if TYPE_CHECKING:
     from pykbroker.api.services import Services
+    from pykbroker.base.processes.process_stats import GcTimer, ProcessStats
     from pykbroker.core.cluster.image import PartitionImage
     from pykbroker.metrics.changes import PartitionChanges
     from pykbroker.metrics.clients import PushedSamples
     from pykbroker.metrics.traffic import Traffic
-    from pykbroker.processes.process_stats import GcTimer, ProcessStats
     from pykbroker.server.net.listener import Listener
     from pykbroker.server.partitions.partition import Partition
 

@@ -11,9 +11,9 @@ from typing import TYPE_CHECKING
 
 import trio
 
+from pykbroker.base.machine.time_slice import TimeSlice
 from pykbroker.core.cluster.image import NO_CONTROLLER, NO_LEADER, BrokerImage
 from pykbroker.log.state.damage_marker import describe_offsets
-from pykbroker.machine.time_slice import TimeSlice
 from pykbroker.server.cluster.quorum_status import TIMEOUT_S, UNKNOWN, NoLeader
 from pykbroker.server.partitions.damaged_replicas import REPAIR
 from pykbroker.server.partitions.roles import Role

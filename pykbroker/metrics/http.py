@@ -14,8 +14,8 @@ from typing import TYPE_CHECKING, NamedTuple
 import h11
 import trio
 
-from pykbroker.machine.network import ListeningSocket
-from pykbroker.program_log import get_logger
+from pykbroker.base.machine.network import ListeningSocket
+from pykbroker.base.program_log import get_logger
 
 if TYPE_CHECKING:
     from pykbroker.server.net.listener_tls import ListenerTls

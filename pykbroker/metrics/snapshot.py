@@ -18,21 +18,21 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 import trio
 
+from pykbroker.base.machine.time_slice import TimeSlice
+from pykbroker.base.program_log import get_logger
 from pykbroker.core.cluster.image import NO_LEADER, PartitionImage
 from pykbroker.core.groups.group_types import SHARE
 from pykbroker.core.groups.offsets import current_offsets
 from pykbroker.core.share_state.commands import ReadSummary
 from pykbroker.core.share_state.records import UNKNOWN, ShareKey
 from pykbroker.errors import ApiError
-from pykbroker.machine.time_slice import TimeSlice
 from pykbroker.metrics.exposition import quote_label
-from pykbroker.program_log import get_logger
 from pykbroker.server.partitions.failed_log_dirs import directory_of
 from pykbroker.server.peers.log_requests import earliest_offsets, high_watermarks
 
 if TYPE_CHECKING:
     from pykbroker.api.services import Services
-    from pykbroker.partition_ids import TopicPartition
+    from pykbroker.base.partition_ids import TopicPartition
     from pykbroker.server.partitions.partition import Partition
 
 logger = get_logger(__name__)

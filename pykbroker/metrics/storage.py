@@ -11,7 +11,7 @@ from pykbroker.server.cluster.quorum_status import LEADER, QuorumStatus
 from zk.ensemble.change_rules import format_ids
 
 if TYPE_CHECKING:
-    from pykbroker.machine.world import World
+    from pykbroker.base.machine.world import World
 
 
 class DiskSpace:

@@ -24,8 +24,8 @@ from wire.errors import ErrorCode
 
 if TYPE_CHECKING:
     from pykbroker.api.context import Context
+    from pykbroker.base.machine.clock import Clock
     from pykbroker.log.log import LogAppendInfo
-    from pykbroker.machine.clock import Clock
     from wire.messages.fetch import FetchResponse
     from wire.records.batch import BatchHeader
 

@@ -8,11 +8,11 @@ from typing import TYPE_CHECKING
 
 import trio
 
+from pykbroker.base.program_log import get_logger
 from pykbroker.config.authorizer import authorizer_settings
 from pykbroker.config.dynamic import apply_dynamic
 from pykbroker.core.cluster.image import DEFAULT_ENTITY, ClusterImage
 from pykbroker.core.cluster.znodes import sanitize
-from pykbroker.program_log import get_logger
 from pykbroker.races import images
 from pykbroker.races.acls import LateAcls, LateEvaluator
 from pykbroker.races.catalog import CLIENT_RACES, Race

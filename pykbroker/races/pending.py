@@ -11,8 +11,8 @@ from typing import Any
 
 import trio
 
-from pykbroker.machine.clock import Clock
-from pykbroker.program_log import get_logger
+from pykbroker.base.machine.clock import Clock
+from pykbroker.base.program_log import get_logger
 from pykbroker.races.catalog import Race, RaceHit
 
 logger = get_logger(__name__)

@@ -14,11 +14,11 @@ from collections.abc import Callable, Mapping
 from threading import Condition
 from typing import Any, NamedTuple
 
+from pykbroker.base.machine.daemon_thread import DaemonThread
+from pykbroker.base.program_log import get_logger
 from pykbroker.client.cluster import Cluster
 from pykbroker.client.errors import error_of
 from pykbroker.errors import StartError
-from pykbroker.machine.daemon_thread import DaemonThread
-from pykbroker.program_log import get_logger
 from pykbroker.registry.election import DEFAULT_GROUP_ID, Identity, parse_identity
 from wire.errors import ErrorCode
 from wire.messages.heartbeat import HeartbeatRequest

@@ -16,6 +16,8 @@ from socket import gethostname
 from threading import Lock
 from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 
+from pykbroker.base.web.host_check import HostCheck
+from pykbroker.base.web.lazy_port import LazyPort
 from pykbroker.client.cluster import Cluster
 from pykbroker.client.connection import Connect, ConnectionOptions
 from pykbroker.client.settings import ClientSettings
@@ -30,14 +32,12 @@ from pykbroker.registry.store_writer import StoreWriter
 from pykbroker.registry.subjects import Subjects
 from pykbroker.registry.topic import SchemasTopic
 from pykbroker.server.net.binding import explain_bind_error
-from pykbroker.web.host_check import HostCheck
-from pykbroker.web.lazy_port import LazyPort
 from wire.messages.metadata import MetadataRequest
 
 if TYPE_CHECKING:
     from ssl import SSLContext
 
-    from pykbroker.web.web_server import ServerTls
+    from pykbroker.base.web.web_server import ServerTls
 
 
 class ClusterAccess(NamedTuple):

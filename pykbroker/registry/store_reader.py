@@ -10,15 +10,15 @@ from collections.abc import Callable
 from threading import Condition
 from typing import NamedTuple
 
+from pykbroker.base.machine.clock import SystemClock
+from pykbroker.base.machine.daemon_thread import DaemonThread
+from pykbroker.base.program_log import get_logger
 from pykbroker.client.cluster import Cluster
 from pykbroker.client.errors import CommandError, NotFound
 from pykbroker.client.record_reader import RecordReader
 from pykbroker.client.topic_lookup import LATEST, list_offsets, require_topics
 from pykbroker.client.topic_requests import topic_exists
 from pykbroker.errors import StartError
-from pykbroker.machine.clock import SystemClock
-from pykbroker.machine.daemon_thread import DaemonThread
-from pykbroker.program_log import get_logger
 from pykbroker.registry.records import NOOP, parse_key, parse_value
 from pykbroker.registry.subjects import Subjects
 from pykbroker.registry.topic import SchemasTopic, ensure_compacted, try_create_topic

@@ -30,13 +30,13 @@ from contextlib import suppress
 from threading import Lock
 from typing import Any, NamedTuple
 
+from pykbroker.base.machine.clock import SystemClock
+from pykbroker.base.program_log import get_logger
 from pykbroker.client.cluster import Cluster
 from pykbroker.client.connection import BrokerConnection
 from pykbroker.client.errors import CommandError, broker_error, error_of
 from pykbroker.client.topic_lookup import require_topics
 from pykbroker.errors import StartError
-from pykbroker.machine.clock import SystemClock
-from pykbroker.program_log import get_logger
 from pykbroker.registry.decisions.commands import Command, Decision
 from pykbroker.registry.decisions.decide import decide
 from pykbroker.registry.decisions.request_cache import CacheMiss, request_cache, under_write_lock

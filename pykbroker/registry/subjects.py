@@ -15,7 +15,7 @@ from functools import wraps
 from threading import RLock
 from typing import Any, Concatenate, ParamSpec, TypeVar
 
-from pykbroker.program_log import get_logger
+from pykbroker.base.program_log import get_logger
 from pykbroker.registry.fields import Document
 from pykbroker.registry.names import (
     CONTEXT_WILDCARD,

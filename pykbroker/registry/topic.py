@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
+from pykbroker.base.program_log import get_logger
 from pykbroker.client import config_requests
 from pykbroker.client.cluster import Cluster
 from pykbroker.client.errors import BrokerUnavailable, CommandError, NotFound, broker_error
 from pykbroker.client.topic_requests import create_topic
-from pykbroker.program_log import get_logger
 from pykbroker.registry.records import TOPIC
 from wire.errors import ErrorCode
 

@@ -8,10 +8,10 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 
+from pykbroker.base.program_log import get_logger
 from pykbroker.config.loading import validate_setting
 from pykbroker.config.normalization import normalize_value
 from pykbroker.errors import ConfigError
-from pykbroker.program_log import get_logger
 
 logger = get_logger(__name__)
 

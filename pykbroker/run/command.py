@@ -11,14 +11,14 @@ from collections.abc import Mapping, Sequence
 from contextlib import ExitStack, suppress
 from typing import TYPE_CHECKING, NamedTuple
 
+from pykbroker.base.machine.files import DiskFiles
+from pykbroker.base.processes.foreground import Outcome, run_in_foreground
+from pykbroker.base.processes.ready_notification import print_status, report_ready
+from pykbroker.base.processes.this_process import exit_code_queue, raise_open_files_limit
 from pykbroker.config.data_directory import COMPOSE_MARKER, ignored_by_git, reject_for_compose
 from pykbroker.config.paths import from_data_dir
 from pykbroker.containers.spec import HOST, StackSpec, spec_of_options
 from pykbroker.errors import ExitCode, StartError
-from pykbroker.machine.files import DiskFiles
-from pykbroker.processes.foreground import Outcome, run_in_foreground
-from pykbroker.processes.ready_notification import print_status, report_ready
-from pykbroker.processes.this_process import exit_code_queue, raise_open_files_limit
 from pykbroker.races.catalog import explain
 from pykbroker.registry.settings import reject_security_variables
 from pykbroker.run.application_variables import application_variables

@@ -19,16 +19,16 @@ from contextlib import suppress
 
 import trio
 
+from pykbroker.base.machine.clock import Clock
+from pykbroker.base.machine.threads import Threads
+from pykbroker.base.partition_ids import TopicPartition
+from pykbroker.base.program_log import get_logger
 from pykbroker.core.cluster.image import BrokerImage
 from pykbroker.core.cluster.znodes import BROKER_TOPICS
 from pykbroker.errors import ApiError, ExitCode, StartError, StartInterrupted
 from pykbroker.log.directories import log_incarnation
 from pykbroker.log.directories.log_dir import start_errors
 from pykbroker.log.directories.log_manager import LogManager
-from pykbroker.machine.clock import Clock
-from pykbroker.machine.threads import Threads
-from pykbroker.partition_ids import TopicPartition
-from pykbroker.program_log import get_logger
 from pykbroker.server.cluster import broker_registration
 from pykbroker.server.cluster.broker_stores import BrokerStore
 from pykbroker.server.cluster.image_loading import children

@@ -8,8 +8,8 @@ from __future__ import annotations
 from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
-from pykbroker.installation.collector import paused_collector
-from pykbroker.installation.name_clashes import require_own_packages
+from pykbroker.base.installation.collector import paused_collector
+from pykbroker.base.installation.name_clashes import require_own_packages
 from pykbroker.testing.patches import require_real_threads, suspend_patches
 
 if TYPE_CHECKING:

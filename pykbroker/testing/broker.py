@@ -14,17 +14,17 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from urllib.parse import urlsplit
 
 from pykbroker.assembly.broker import Broker as Server
+from pykbroker.base.machine.clock import SystemClock
+from pykbroker.base.machine.files import DiskFiles
+from pykbroker.base.machine.localhost import LOCALHOST
+from pykbroker.base.processes.this_process import raise_open_files_limit
+from pykbroker.base.program_log import BROKER_THREAD_PREFIX, get_logger
 from pykbroker.config.authorizer import missing_authorizer_warnings
 from pykbroker.config.listeners import broker_listeners
 from pykbroker.config.loading import security_warnings, validate_settings
 from pykbroker.config.normalization import canonical_name
 from pykbroker.config.paths import DataPaths, from_data_dir
 from pykbroker.core.cluster.topics import invalid_topic_name, is_internal
-from pykbroker.machine.clock import SystemClock
-from pykbroker.machine.files import DiskFiles
-from pykbroker.machine.localhost import LOCALHOST
-from pykbroker.processes.this_process import raise_open_files_limit
-from pykbroker.program_log import BROKER_THREAD_PREFIX, get_logger
 from pykbroker.testing import closed_ports
 from pykbroker.testing.arguments import check_names, stringify_settings, warn_of_unknown
 from pykbroker.testing.client_isolation.connected_clients import ConnectedClients
@@ -52,9 +52,9 @@ from pykbroker.testing.settings import resolve_settings
 from pykbroker.testing.simulated.disk import MemoryDisk
 
 if TYPE_CHECKING:
+    from pykbroker.base.machine.network import Network
     from pykbroker.config.listeners import ListenerAddress
     from pykbroker.core.cluster.image import ClusterImage
-    from pykbroker.machine.network import Network
     from pykbroker.races.catalog import RaceHit
     from pykbroker.races.injector import RaceInjector
     from pykbroker.registry.registry import Registry

@@ -23,7 +23,7 @@ from typing import TYPE_CHECKING, Any
 
 import trio
 
-from pykbroker.machine.clock import SystemClock
+from pykbroker.base.machine.clock import SystemClock
 from pykbroker.testing.unpatched import time, wall_clock_ns
 
 if TYPE_CHECKING:

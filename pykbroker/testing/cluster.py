@@ -6,9 +6,9 @@ from collections.abc import Mapping, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
+from pykbroker.base.machine.localhost import LOCALHOST
 from pykbroker.core.cluster.placement import partition_of
 from pykbroker.core.cluster.topics import OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC
-from pykbroker.machine.localhost import LOCALHOST
 from pykbroker.testing.arguments import check_type, stringify_settings
 from pykbroker.testing.broker import HOST, Broker
 from pykbroker.testing.data import contents, reset

@@ -16,13 +16,13 @@ import shlex
 from collections.abc import Mapping, Sequence
 from typing import Any, Self
 
+from pykbroker.base.text.variables import read_env_file
 from pykbroker.containers.planning.plan import Plan
 from pykbroker.containers.service import Service
 from pykbroker.testing.broker import Broker
 from pykbroker.testing.patches import suspend_patches
 from pykbroker.testing.stack.running import Stack
 from pykbroker.testing.stack.setup import run_setup
-from pykbroker.text.variables import read_env_file
 
 Path = str | os.PathLike[str]
 

@@ -6,9 +6,9 @@ from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
+from pykbroker.base.machine.clock import SystemClock
 from pykbroker.errors import ApiError
 from pykbroker.log.batches.validate import header_of
-from pykbroker.machine.clock import SystemClock
 from pykbroker.server.partitions.partition_reads import READ_UNCOMMITTED
 from pykbroker.testing.data.contents import read_all
 

@@ -5,10 +5,10 @@ from __future__ import annotations
 import shlex
 from collections.abc import Mapping
 
+from pykbroker.base.text.words import parse_list
 from pykbroker.config.property_lines import escape_for_java, escaped_line
 from pykbroker.errors import ConfigError
 from pykbroker.testing.security import Security, client_settings, kerberos_realm, make_security
-from pykbroker.text.words import parse_list
 
 OPTION = "--kerberos"
 

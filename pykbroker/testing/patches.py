@@ -3,7 +3,7 @@
 The rule: the broker and the test API use the real clocks, sleep, sockets, files and modules, whatever a test has patched
 and whenever it did so. Only `TestClock` moves the broker's time. It has four parts:
 
-1. Our code gets `time` and `socket` from unpatched.py, through the broker's `World` and through machine/system.py.
+1. Our code gets `time` and `socket` from unpatched.py, through the broker's `World` and through base/machine/system.py.
 2. Trio and the standard library do not. So `suspend_patches` restores what they need while a broker starts.
 3. pyfakefs replaces the file functions in every module, and unloads the modules that were imported while it was active.
    So if it is in use, the broker's modules are imported in advance, and it is told to skip them.
@@ -27,21 +27,28 @@ from pkgutil import walk_packages
 from typing import Any
 
 OWN_PACKAGES = ("pykbroker", "wire", "zk")
-BROKER_PACKAGES = (
-    "api",
-    "client",
-    "config",
-    "core",
-    "credentials",
-    "log",
-    "machine",
-    "metrics",
-    "races",
-    "registry",
-    "server",
+PRELOADED = (
+    "wire.messages",
+    "wire.records",
+    "wire.stored",
+    "zk",
+    "pykbroker.api",
+    "pykbroker.assembly",
+    "pykbroker.base.machine",
+    "pykbroker.base.text",
+    "pykbroker.base.tls",
+    "pykbroker.base.web",
+    "pykbroker.config",
+    "pykbroker.core",
+    "pykbroker.credentials",
+    "pykbroker.log",
+    "pykbroker.metrics",
+    "pykbroker.races",
+    "pykbroker.server",
+    "pykbroker.testing",
+    "pykbroker.client",
+    "pykbroker.registry",
 )
-PRELOADED = ("wire.messages", "wire.records", "wire.stored", "zk", *(f"pykbroker.{each}" for each in BROKER_PACKAGES),
-    "pykbroker.assembly", "pykbroker.testing", "pykbroker.text", "pykbroker.tls", "pykbroker.web")  # fmt: skip
 GREEN_LIBRARIES = ("gevent", "eventlet")
 
 

@@ -19,7 +19,7 @@ import pluggy
 import pytest
 
 from pykbroker import testing
-from pykbroker.installation.name_clashes import describe_clash
+from pykbroker.base.installation.name_clashes import describe_clash
 
 if TYPE_CHECKING:
     from pykbroker.testing.broker import Broker

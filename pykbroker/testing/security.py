@@ -13,11 +13,11 @@ from collections.abc import Callable, Mapping
 from functools import lru_cache
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from pykbroker.base.installation.install_commands import extra_install_command
 from pykbroker.config.jaas import OAUTH_MODULE, quote_value
 from pykbroker.config.listener_settings import ListenerSettings
 from pykbroker.config.listeners import broker_listeners
 from pykbroker.errors import ExitCode, StartError
-from pykbroker.installation.install_commands import extra_install_command
 from pykbroker.testing.unsigned_tokens import (
     TOKEN_LIFETIME_S,
     aiokafka_provider,
@@ -26,9 +26,9 @@ from pykbroker.testing.unsigned_tokens import (
 )
 
 if TYPE_CHECKING:
+    from pykbroker.base.tls.dev_certificates import DevCertificates
     from pykbroker.config.broker import BrokerConfig
     from pykbroker.testing.kerberos import Realm
-    from pykbroker.tls.dev_certificates import DevCertificates
 
 MECHANISMS = ("PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "GSSAPI", "OAUTHBEARER")
 CLIENT_AUTH = "ssl.client.auth"
@@ -135,7 +135,7 @@ def certificates() -> DevCertificates:
     folder = tempfile.mkdtemp(prefix="pykbroker-tls-")
     atexit.register(shutil.rmtree, folder, ignore_errors=True)
     try:
-        from pykbroker.tls.dev_certificates import create_certificates  # noqa: PLC0415
+        from pykbroker.base.tls.dev_certificates import create_certificates  # noqa: PLC0415
 
         return create_certificates(folder)
     except ImportError as error:

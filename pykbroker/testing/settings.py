@@ -5,13 +5,13 @@ from __future__ import annotations
 import os
 from collections.abc import Container, Mapping
 
+from pykbroker.base.text.words import parse_list
 from pykbroker.config.broker import LISTENER_PREFIX, base_setting
 from pykbroker.config.config_providers import PROVIDERS, resolve_placeholders
 from pykbroker.config.listener_prefixes import resolve_listener_prefixes
 from pykbroker.config.loading import Layer, merge
 from pykbroker.config.normalization import canonical_name, normalize_value
 from pykbroker.testing.mistakes import warn
-from pykbroker.text.words import parse_list
 
 ID_SETTINGS = ("broker.id", "node.id")
 QUORUM_SETTINGS = ("controller.quorum.voters", "controller.quorum.bootstrap.servers")

@@ -2,7 +2,7 @@
 
 A test broker runs next to freezegun, HTTPretty, `mock.patch` and their like. Those replace attributes of the modules in
 `sys.modules`, so the broker uses private copies that are not listed there. This works even if the patch came first.
-Importing this module also gives the copies to the clients and ports that a test broker uses (machine/system.py).
+Importing this module also gives the copies to the clients and ports that a test broker uses (base/machine/system.py).
 patches.py has the rule, and its other parts.
 """
 
@@ -16,7 +16,7 @@ from importlib.util import find_spec
 from types import ModuleType
 from typing import TYPE_CHECKING, Any
 
-from pykbroker.machine import system
+from pykbroker.base.machine import system
 
 __all__ = ["getpid", "socket", "time"]
 

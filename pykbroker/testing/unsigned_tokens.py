@@ -5,8 +5,8 @@ Each library accepts only a subclass of its own base class, so it is imported wh
 
 from __future__ import annotations
 
+from pykbroker.base.machine.clock import SystemClock
 from pykbroker.core.security.unsecured_tokens import create_token
-from pykbroker.machine.clock import SystemClock
 
 TOKEN_LIFETIME_S = 10 * 365 * 86_400  # A test may advance the broker's clock.
 

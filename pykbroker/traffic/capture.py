@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator
 from ipaddress import ip_address
 from typing import BinaryIO, NamedTuple
 
-from pykbroker.text.addresses import bracket_host
+from pykbroker.base.text.addresses import bracket_host
 
 MAX_BLOCK_BYTES = 16 * 1024 * 1024
 SECTION, INTERFACE, OLD_PACKET, SIMPLE_PACKET, PACKET = 0x0A0D0D0A, 1, 2, 3, 6

@@ -6,9 +6,9 @@ import sys
 from collections.abc import Callable, Iterable
 from io import BufferedReader
 
+from pykbroker.base.text.words import pluralize
 from pykbroker.client.errors import CommandError
 from pykbroker.errors import ExitCode
-from pykbroker.text.words import pluralize
 from pykbroker.traffic.capture import InvalidCaptureError, read_packets
 from pykbroker.traffic.capture_decoder import CaptureDecoder
 from pykbroker.traffic.conversation import Conversation, ExchangeListener, Peers, Timestamp

@@ -1,6 +1,6 @@
 """Formatting of exchanges: a summary line, optionally followed by the decoded messages, or a line of JSON.
 
-Control characters from clients and brokers are escaped, so they cannot affect the terminal (text/terminal.py).
+Control characters from clients and brokers are escaped, so they cannot affect the terminal (base/text/terminal.py).
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from itertools import groupby
 from typing import Any
 
 from pykbroker.api.named_resources import NamedPartition
-from pykbroker.text.terminal import escape_line, escape_lines
+from pykbroker.base.text.terminal import escape_line, escape_lines
 from pykbroker.traffic.conversation import UNKNOWN
 from pykbroker.traffic.frames import MessageCopy
 from pykbroker.traffic.messages import replace_body

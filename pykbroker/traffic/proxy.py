@@ -12,14 +12,14 @@ from contextlib import suppress
 from functools import partial
 from typing import Any
 
-from pykbroker.errors import StartError
-from pykbroker.machine.clock import SystemClock
-from pykbroker.machine.localhost import (
+from pykbroker.base.machine.clock import SystemClock
+from pykbroker.base.machine.localhost import (
     is_localhost,
     listen_on_localhost,
 )
-from pykbroker.processes.this_process import SIGNAL_CHECK_INTERVAL_S
-from pykbroker.text.addresses import format_address
+from pykbroker.base.processes.this_process import SIGNAL_CHECK_INTERVAL_S
+from pykbroker.base.text.addresses import format_address
+from pykbroker.errors import StartError
 from pykbroker.traffic.conversation import Conversation, ExchangeListener, Peers
 from pykbroker.traffic.frames import MemoryBudget
 from pykbroker.traffic.relay import Relay

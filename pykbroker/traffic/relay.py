@@ -13,8 +13,8 @@ from contextlib import suppress
 from dataclasses import dataclass
 from ssl import SSLWantReadError, SSLWantWriteError
 
-from pykbroker.machine.clock import Clock
-from pykbroker.machine.readiness import POLLIN, POLLOUT, poll
+from pykbroker.base.machine.clock import Clock
+from pykbroker.base.machine.readiness import POLLIN, POLLOUT, poll
 from pykbroker.traffic.conversation import Conversation, Timestamp
 
 CHUNK_BYTES = 256 * 1024

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Set
 from typing import Any
 
-from pykbroker.text.words import pluralize
+from pykbroker.base.text.words import pluralize
 from pykbroker.traffic.summary import api_name
 from wire.contents import errors_in
 from wire.errors import ErrorCode

@@ -5,7 +5,7 @@ from __future__ import annotations
 import socket
 from typing import Any
 
-from pykbroker.machine.readiness import POLLIN, POLLOUT
+from pykbroker.base.machine.readiness import POLLIN, POLLOUT
 from pykbroker.traffic.conversation import expects_response
 from pykbroker.traffic.frames import MAX_FRAME_BYTES
 from pykbroker.traffic.messages import locate_body

@@ -13,11 +13,11 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from pykbroker.api.named_resources import groups, transactional_ids
+from pykbroker.base.machine.clock import SystemClock
+from pykbroker.base.machine.readiness import poll
+from pykbroker.base.text.addresses import format_address
 from pykbroker.client.cluster import GROUP, TRANSACTION, Cluster
 from pykbroker.errors import StartError
-from pykbroker.machine.clock import SystemClock
-from pykbroker.machine.readiness import poll
-from pykbroker.text.addresses import format_address
 from pykbroker.traffic.address_rewriting import addresses_in, may_need_rewrite
 from pykbroker.traffic.conversation import NO_RESPONSE
 from pykbroker.traffic.id_mapping import IdMapping

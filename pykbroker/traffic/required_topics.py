@@ -6,11 +6,11 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import NamedTuple
 
 from pykbroker.api.named_resources import named_partitions
+from pykbroker.base.text.words import pluralize
 from pykbroker.client.cluster import Cluster, attempts
 from pykbroker.client.errors import require_success
 from pykbroker.client.topic_lookup import all_topics
 from pykbroker.client.topic_requests import create_topic
-from pykbroker.text.words import pluralize
 from pykbroker.traffic.recording import REQUEST, RESPONSE, Event
 from pykbroker.traffic.replayed_requests import RecordedRequest
 from pykbroker.traffic.summary import TopicNameCache

@@ -7,9 +7,9 @@ import sys
 from contextlib import suppress
 from typing import Protocol
 
-from pykbroker.processes.this_process import SIGNAL_CHECK_INTERVAL_S
-from pykbroker.program_log import print_line
-from pykbroker.text.terminal import escape_line
+from pykbroker.base.processes.this_process import SIGNAL_CHECK_INTERVAL_S
+from pykbroker.base.program_log import print_line
+from pykbroker.base.text.terminal import escape_line
 from pykbroker.traffic.conversation import Exchange, ExchangeListener
 from pykbroker.traffic.formatting import format_exchange
 from pykbroker.traffic.summary import ExchangeSummary, TopicNameCache

@@ -11,8 +11,8 @@ from random import Random
 import pytest
 
 from pykbroker.api.long_requests import run_inline
+from pykbroker.base.text.re2_classes import POSIX_CLASSES, RARE_CASE_VARIANTS, UNICODE_CLASSES
 from pykbroker.core.patterns import compile_pattern
-from pykbroker.text.re2_classes import POSIX_CLASSES, RARE_CASE_VARIANTS, UNICODE_CLASSES
 from pykbroker_conformance.harness.fetched import Unavailable
 from pykbroker_conformance.reference.kafka import QUICK_START, jars
 from tests.support.seeds import seeded_random

@@ -13,10 +13,10 @@ from pathlib import Path
 import pytest
 import trio
 
+from pykbroker.base.machine.files import DiskFiles
+from pykbroker.base.machine.world import real_world
 from pykbroker.cli.copy_metadata import copy
 from pykbroker.config.broker import BrokerConfig
-from pykbroker.machine.files import DiskFiles
-from pykbroker.machine.world import real_world
 from pykbroker_conformance.harness.fetched import Unavailable
 from pykbroker_conformance.reference.kafka import ApacheKafkaWithZooKeeper, ZooKeeperServer
 from tests.support.processes.process import ServerProcess

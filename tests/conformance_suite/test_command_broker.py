@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from pykbroker.processes.programs import quote_argument
+from pykbroker.base.processes.programs import quote_argument
 from pykbroker_conformance.harness.command_broker import CommandBroker
 from pykbroker_conformance.harness.command_cluster import CommandCluster, check_start_command
 from pykbroker_conformance.harness.process import StartFailed

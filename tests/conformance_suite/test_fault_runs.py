@@ -16,8 +16,8 @@ from unittest.mock import Mock
 import pytest
 from confluent_kafka import KafkaError, KafkaException
 
+from pykbroker.base.processes.programs import quote_argument
 from pykbroker.cli import main
-from pykbroker.processes.programs import quote_argument
 from pykbroker_conformance.faults.clients import CLIENT_ID, Client, Context
 from pykbroker_conformance.faults.history import Op, Recorder, read_events
 from pykbroker_conformance.faults.injector import CUT_CLIENTS, CUT_PEERS, KILL, KILL_AHEAD, Fault, schedule

@@ -7,7 +7,7 @@ import sys
 
 import pytest
 
-from pykbroker.processes.programs import quote_argument
+from pykbroker.base.processes.programs import quote_argument
 from tests.support.processes.process import PYKBROKER
 
 CASES = [

@@ -17,7 +17,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from pykbroker.installation.source_commit import source_commit
+from pykbroker.base.installation.source_commit import source_commit
 from pykbroker.testing.kdc import Kdc
 from tests.support.paths import ROOT
 from tests.support.processes.doc_examples import check_output

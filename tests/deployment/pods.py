@@ -7,7 +7,7 @@ from http.client import HTTPConnection
 
 from confluent_kafka.admin import AdminClient, NewTopic
 
-from pykbroker.tls.dev_certificates import create_certificates
+from pykbroker.base.tls.dev_certificates import create_certificates
 from tests.deployment.manifest import CONTAINER, DOMAIN, pod_arguments
 from tests.support.processes.doc_examples import DOCS
 from tests.support.processes.hosts import NAME_SERVER

@@ -13,7 +13,7 @@ import pytest
 import trio
 from confluent_kafka import Producer
 
-from pykbroker.machine.tcp_options import DEAD_PEER_S, detect_dead_peer
+from pykbroker.base.machine.tcp_options import DEAD_PEER_S, detect_dead_peer
 from pykbroker_conformance.reference.kafka import jars
 from tests.deployment.counting_client import producing, stored_values
 from tests.deployment.pods import PODS, Pods, create_topic, start_all

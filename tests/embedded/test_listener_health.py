@@ -8,8 +8,8 @@ from http.client import HTTPConnection
 import pytest
 import trustme
 
+from pykbroker.base.machine.network import reaches_listener
 from pykbroker.config.jaas import KERBEROS_MODULE
-from pykbroker.machine.network import reaches_listener
 from pykbroker.testing import Broker
 from pykbroker.testing.kerberos import REALM, realm
 from pykbroker_conformance.harness.process import free_port

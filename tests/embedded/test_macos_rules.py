@@ -8,8 +8,8 @@ from contextlib import ExitStack
 
 import pytest
 
-from pykbroker.machine import files, network
-from pykbroker.processes.standard_streams import has_reader
+from pykbroker.base.machine import files, network
+from pykbroker.base.processes.standard_streams import has_reader
 from pykbroker.testing import Broker
 from pykbroker.testing.data.broker_lookup import poll
 from tests.support.waiting import DEADLINE_S

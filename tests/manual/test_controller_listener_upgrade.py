@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
+from pykbroker.base.tls.dev_certificates import create_certificates
 from pykbroker.config.jaas import PLAIN_MODULE
-from pykbroker.tls.dev_certificates import create_certificates
 from tests.support.processes import workload
 from tests.support.processes.doc_examples import DOCS, check_output
 from tests.support.processes.documented_cluster import METRICS, cluster_settings

@@ -23,7 +23,7 @@ import pytest
 import yaml
 from confluent_kafka import Consumer, KafkaError, Message, Producer, TopicPartition
 
-from pykbroker.tls.dev_certificates import create_certificates
+from pykbroker.base.tls.dev_certificates import create_certificates
 from tests.support.processes.doc_examples import DOCS, blocks
 from tests.support.processes.procedures import numbered_steps
 from tests.support.processes.process import ENVIRON

@@ -6,7 +6,7 @@ import os
 import subprocess
 import sys
 
-from pykbroker.processes.programs import is_running
+from pykbroker.base.processes.programs import is_running
 
 
 def test_is_running_is_true_until_the_process_exits() -> None:

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from pykbroker.installation.source_commit import COMMIT_FILE, source_commit
+from pykbroker.base.installation.source_commit import COMMIT_FILE, source_commit
 
 pytestmark = pytest.mark.skipif(shutil.which("git") is None, reason="Git is not installed")
 

@@ -25,7 +25,7 @@ is_waiting = threading.Event()
 """
 
 SERVER = """
-from pykbroker.processes.this_process import exit_code_queue
+from pykbroker.base.processes.this_process import exit_code_queue
 
 with exit_code_queue() as exit_codes:
     signal_another_thread(signal.SIGTERM, is_waiting.wait)
@@ -34,7 +34,7 @@ with exit_code_queue() as exit_codes:
 """
 
 FOREGROUND_COMMAND = """
-from pykbroker.processes.foreground import run_in_foreground
+from pykbroker.base.processes.foreground import run_in_foreground
 
 reader, writer = os.pipe()
 os.set_inheritable(writer, True)

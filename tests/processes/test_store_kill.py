@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from pykbroker.machine.files import DiskFiles
+from pykbroker.base.machine.files import DiskFiles
 from tests.support.clocks import TickingClock
 from tests.support.paths import ROOT
 from zk.embedded import EmbeddedStore
@@ -18,7 +18,7 @@ from zk.errors import (
 
 WRITER = """
 import sys, time, trio
-from pykbroker.machine.files import DiskFiles
+from pykbroker.base.machine.files import DiskFiles
 from zk.embedded import EmbeddedStore
 async def main():
     store = EmbeddedStore.open(sys.argv[1], now_ms=lambda: time.time_ns() // 1_000_000, files=DiskFiles())

@@ -12,9 +12,9 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from pykbroker.web import web_server
-from pykbroker.web.lazy_port import LazyPort
-from pykbroker.web.web_server import WebHandler, WebServer
+from pykbroker.base.web import web_server
+from pykbroker.base.web.lazy_port import LazyPort
+from pykbroker.base.web.web_server import WebHandler, WebServer
 from tests.support.waiting import DEADLINE_S
 
 

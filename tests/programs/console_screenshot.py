@@ -9,10 +9,10 @@ import json
 import tempfile
 from pathlib import Path
 
+from pykbroker.base.machine.clock import SystemClock
 from pykbroker.console.client_pool import ClientPool
 from pykbroker.console.listener import ConsoleListener
 from pykbroker.console.routes import ConsoleApi
-from pykbroker.machine.clock import SystemClock
 from pykbroker.testing import Broker
 from tests.support.chromium import Page
 from tests.support.paths import ROOT

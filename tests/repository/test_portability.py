@@ -18,12 +18,12 @@ ONLY_ON_LINUX = {
     "time": "CLOCK_BOOTTIME",
 }
 GUARDED = {  # files in which such a line is reached on Linux alone
-    "pykbroker/processes/unix_children.py": "forking() says so",
-    "pykbroker/machine/poller.py": "new_poller creates an EpollPoller only on Linux",
-    "pykbroker/machine/cpus.py": "usable_cpus checks the platform",
-    "pykbroker/machine/linux_calls.py": "memfd_create checks the platform",
-    "pykbroker/machine/page_cache.py": "_start_reading checks the platform",
-    "pykbroker/machine/uncached_reads.py": "read_uncached checks the platform",
+    "pykbroker/base/processes/unix_children.py": "forking() says so",
+    "pykbroker/base/machine/poller.py": "new_poller creates an EpollPoller only on Linux",
+    "pykbroker/base/machine/cpus.py": "usable_cpus checks the platform",
+    "pykbroker/base/machine/linux_calls.py": "memfd_create checks the platform",
+    "pykbroker/base/machine/page_cache.py": "_start_reading checks the platform",
+    "pykbroker/base/machine/uncached_reads.py": "read_uncached checks the platform",
 }
 
 
@@ -35,7 +35,13 @@ OTHERWISE_ON_WINDOWS = {("os", "kill"), ("os", "rename"), ("os", "ftruncate")}
 ASK_FOR_THE_SYSTEM = {("sys", "platform"), ("os", "name"), ("sys", "getwindowsversion"), ("os", "uname")}
 MACHINE = tuple(
     f"pykbroker/{each}"
-    for each in ("machine/", "processes/", "installation/compiling.py", "windows/", "program_log.py")
+    for each in (
+        "base/machine/",
+        "base/processes/",
+        "base/installation/compiling.py",
+        "base/windows/",
+        "base/program_log.py",
+    )
 )
 
 

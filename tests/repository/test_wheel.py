@@ -15,8 +15,8 @@ from typing import Any
 import pytest
 from packaging.tags import Tag
 
-from pykbroker.installation import compiling
-from pykbroker.installation.source_commit import COMMIT_FILE
+from pykbroker.base.installation import compiling
+from pykbroker.base.installation.source_commit import COMMIT_FILE
 from tests.support.paths import ROOT
 from wire.records.parsing import IS_COMPILED
 

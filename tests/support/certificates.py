@@ -10,8 +10,8 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 
-from pykbroker.tls.der import elements
-from pykbroker.tls.keystores import to_pem
+from pykbroker.base.tls.der import elements
+from pykbroker.base.tls.keystores import to_pem
 
 PEM = serialization.Encoding.PEM
 ALWAYS, PAST, FUTURE = (2001, 2201), (2001, 2002), (2200, 2201)

@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 import trio
 
-from pykbroker.machine.network import Network
+from pykbroker.base.machine.network import Network
 
 PORT = 9308
 SAMPLE = re.compile(r'([a-zA-Z_:][a-zA-Z0-9_:]*)(?:\{((?:[a-z_]+="(?:[^"\\\n]|\\["\\n])*",?)*)\})? (\S+)')

@@ -1,6 +1,6 @@
 """Kafka's record formats: v2 record batches, v0 and v1 message sets, and the compression codecs.
 
-Two modules are also built as a C extension (pykbroker/installation/compiling.py), which is in a subdirectory whose name
+Two modules are also built as a C extension (pykbroker/base/installation/compiling.py), which is in a subdirectory whose name
 contains the checksum of its source, and only the directory of the current source is searched. So after an edit or an
 upgrade, a stale extension is never imported, and both run as plain Python. PYKBROKER_PLAIN=1 ignores the extension.
 """

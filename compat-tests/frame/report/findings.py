@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from itertools import groupby
 from typing import Any
 
-from pykbroker.processes.programs import quote_argument
+from pykbroker.base.processes.programs import quote_argument
 from pykbroker_conformance.frame.report.impact import describe_impact, rank
 from pykbroker_conformance.frame.report.results import (
     CLIENT_FAILS,

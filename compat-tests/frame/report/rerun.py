@@ -7,7 +7,7 @@ import re
 from collections.abc import Callable, Mapping
 from typing import Any
 
-from pykbroker.processes.programs import quote_argument
+from pykbroker.base.processes.programs import quote_argument
 
 DEFAULT_TIMEOUT_S = 30.0  # That of `pykbroker conformance`.
 HIDDEN = "HIDDEN"

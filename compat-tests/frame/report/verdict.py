@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterator
 
-from pykbroker.processes.programs import quote_argument
+from pykbroker.base.processes.programs import quote_argument
 from pykbroker_conformance.frame.report.areas import INCOMPLETE, PASSING, areas
 from pykbroker_conformance.frame.report.findings import RAN, Problem, findings, problems, short_id
 from pykbroker_conformance.frame.report.rerun import broker_arguments

@@ -17,12 +17,12 @@ from pykbroker.api.context import Context
 from pykbroker.api.eager import eager
 from pykbroker.api.error_codes import client_code
 from pykbroker.api.transactions import map_concurrently, topic_partitions, unknown_partitions
+from pykbroker.base.machine.time_slice import TimeSlice
+from pykbroker.base.partition_ids import TopicPartition
 from pykbroker.core.cluster.topics import is_internal
 from pykbroker.core.coordinator_machine import CommandWithResult, Producer
 from pykbroker.core.transactions.commands import AddPartitions, VerifyPartitions
 from pykbroker.errors import ApiError
-from pykbroker.machine.time_slice import TimeSlice
-from pykbroker.partition_ids import TopicPartition
 from wire.errors import ErrorCode
 from wire.messages.add_partitions_to_txn import (
     AddPartitionsToTxnPartitionResult,

@@ -12,10 +12,10 @@ from typing import NamedTuple
 
 from pykbroker.api.context import Context
 from pykbroker.api.quota_order import ordered
+from pykbroker.base.machine.time_slice import TimeSlice
 from pykbroker.core.controller.duplicate_names import repeated
 from pykbroker.core.security.quota_entities import IP, Entity, QuotaChange, apply_changes, path_of
 from pykbroker.errors import ApiError
-from pykbroker.machine.time_slice import TimeSlice
 from wire.errors import ErrorCode
 from wire.messages.alter_client_quotas import (
     AlterClientQuotasRequest,

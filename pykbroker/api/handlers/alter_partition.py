@@ -9,9 +9,9 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from pykbroker.api.context import Context
+from pykbroker.base.partition_ids import TopicIdPartition
 from pykbroker.core.cluster.image import PartitionImage
 from pykbroker.core.controller.isr_changes import IsrChange
-from pykbroker.partition_ids import TopicIdPartition
 from pykbroker.server.peers.eligible_tag import eligible_tag
 from wire.errors import ErrorCode
 from wire.messages.alter_partition import (

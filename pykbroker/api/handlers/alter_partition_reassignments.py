@@ -11,9 +11,9 @@ from collections.abc import Mapping
 
 from pykbroker.api.context import Context
 from pykbroker.api.partitions import by_topic, error_message_of
+from pykbroker.base.partition_ids import TopicPartition
 from pykbroker.core.controller.assignment import Replicas
 from pykbroker.errors import ApiError
-from pykbroker.partition_ids import TopicPartition
 from wire.messages.alter_partition_reassignments import (
     AlterPartitionReassignmentsRequest,
     AlterPartitionReassignmentsResponse,

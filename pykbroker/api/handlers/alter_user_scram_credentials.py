@@ -11,6 +11,8 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING, TypeGuard
 
 from pykbroker.api.context import Context
+from pykbroker.base.machine.time_slice import TimeSlice
+from pykbroker.base.program_log import get_logger
 from pykbroker.config.behavior import Behavior
 from pykbroker.core.cluster.znodes import sanitize
 from pykbroker.core.controller.duplicate_names import repeated
@@ -24,8 +26,6 @@ from pykbroker.core.security.scram_users import (
     upsertion,
 )
 from pykbroker.errors import ApiError
-from pykbroker.machine.time_slice import TimeSlice
-from pykbroker.program_log import get_logger
 from pykbroker.server.security.inter_broker_user import locks_broker_out
 from wire.errors import ErrorCode
 from wire.messages.alter_user_scram_credentials import (

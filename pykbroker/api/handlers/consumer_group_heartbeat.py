@@ -13,13 +13,13 @@ from pykbroker.api.eager import eager
 from pykbroker.api.group_heartbeats import has_many_topics, heartbeat_response
 from pykbroker.api.group_protocols import check_consumer_protocol
 from pykbroker.api.operations import AclOperation
+from pykbroker.base.machine.clock import random_uuid
+from pykbroker.base.machine.time_slice import TimeSlice
+from pykbroker.base.uuids import format_uuid
 from pykbroker.core.groups.commands import GroupHeartbeatResult
 from pykbroker.core.groups.consumer.commands import ConsumerHeartbeat
 from pykbroker.errors import ApiError
-from pykbroker.machine.clock import random_uuid
-from pykbroker.machine.time_slice import TimeSlice
 from pykbroker.server.coordinators.pattern_matching import validate_pattern
-from pykbroker.uuids import format_uuid
 from wire.errors import ErrorCode
 from wire.messages.consumer_group_heartbeat import (
     Assignment,

@@ -7,10 +7,10 @@ groups.
 from __future__ import annotations
 
 from pykbroker.api.context import Context
+from pykbroker.base.machine.time_slice import TimeSlice
 from pykbroker.core.controller.duplicate_names import distinct
 from pykbroker.core.groups.commands import DeleteGroup
 from pykbroker.errors import ApiError
-from pykbroker.machine.time_slice import TimeSlice
 from wire.errors import ErrorCode
 from wire.messages.delete_groups import DeletableGroupResult, DeleteGroupsRequest, DeleteGroupsResponse
 

@@ -9,11 +9,11 @@ from __future__ import annotations
 
 from pykbroker.api.context import Context
 from pykbroker.api.operations import OPERATIONS_OMITTED, group_operations
+from pykbroker.base.machine.time_slice import TimeSlice
 from pykbroker.core.controller.duplicate_names import limit_duplicates
 from pykbroker.core.groups.classic.states import ClassicGroupState
 from pykbroker.core.groups.commands import DescribeGroup, GroupDescription
 from pykbroker.errors import ApiError, shorten
-from pykbroker.machine.time_slice import TimeSlice
 from wire.errors import ErrorCode
 from wire.messages.describe_groups import (
     DescribedGroup,

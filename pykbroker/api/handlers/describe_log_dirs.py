@@ -14,9 +14,9 @@ from collections.abc import Container
 
 from pykbroker.api.context import Context
 from pykbroker.api.partitions import distinct_partitions
+from pykbroker.base.machine.files import Files, printable_path
 from pykbroker.errors import ApiError
 from pykbroker.log.directories.disk_usage import LogDirSnapshot, LogDirUsage, measure, snapshot_log_dirs
-from pykbroker.machine.files import Files, printable_path
 from wire.errors import ErrorCode
 from wire.messages.describe_log_dirs import (
     DescribeLogDirsPartition,

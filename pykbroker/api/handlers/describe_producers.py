@@ -7,10 +7,10 @@ from __future__ import annotations
 
 from pykbroker.api.context import Context
 from pykbroker.api.partitions import PARTITION_ERRORS, Rows, error_code_of, error_message_of, error_rows
+from pykbroker.base.machine.time_slice import TimeSlice
 from pykbroker.core.cluster.topics import invalid_topic_name
 from pykbroker.errors import ApiError
 from pykbroker.log.state.producers import ProducerStateEntry
-from pykbroker.machine.time_slice import TimeSlice
 from wire.errors import ErrorCode
 from wire.messages.describe_producers import (
     DescribeProducersRequest,

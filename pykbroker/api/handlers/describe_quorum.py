@@ -13,9 +13,9 @@ Versions:
 from __future__ import annotations
 
 from pykbroker.api.context import Context
+from pykbroker.base.uuids import parse_uuid
 from pykbroker.core.cluster.topics import CLUSTER_METADATA_TOPIC
 from pykbroker.server.cluster.quorum_status import UNKNOWN, NoLeader, QuorumStatus, VoterStatus
-from pykbroker.uuids import parse_uuid
 from wire.errors import ErrorCode
 from wire.messages.describe_quorum import (
     DescribeQuorumRequest,

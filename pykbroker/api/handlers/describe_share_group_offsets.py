@@ -9,12 +9,12 @@ from collections.abc import Collection, Mapping
 
 from pykbroker.api.context import Context
 from pykbroker.api.sharing import check_share_groups_enabled
+from pykbroker.base.machine.time_slice import TimeSlice
+from pykbroker.base.partition_ids import TopicPartition
 from pykbroker.core.groups.share.commands import ListInitializedPartitions
 from pykbroker.core.share_state.commands import ReadSummary, StateSummary
 from pykbroker.core.share_state.records import UNKNOWN, ShareKey
 from pykbroker.errors import ApiError
-from pykbroker.machine.time_slice import TimeSlice
-from pykbroker.partition_ids import TopicPartition
 from wire.errors import ErrorCode
 from wire.messages.describe_share_group_offsets import (
     DescribeShareGroupOffsetsRequest,

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from pykbroker.api.context import Context
+from pykbroker.base.machine.time_slice import TimeSlice
 from pykbroker.core.controller.duplicate_names import limit_duplicates
 from pykbroker.core.transactions.commands import DescribeTransaction
 from pykbroker.core.transactions.records import by_topic
 from pykbroker.errors import ApiError
-from pykbroker.machine.time_slice import TimeSlice
 from wire.errors import ErrorCode
 from wire.messages.describe_transactions import (
     DescribeTransactionsRequest,

@@ -13,8 +13,8 @@ from collections.abc import Iterable
 
 from pykbroker.api.context import Context
 from pykbroker.api.partitions import by_topic, distinct_partitions
+from pykbroker.base.partition_ids import TopicPartition
 from pykbroker.errors import ApiError
-from pykbroker.partition_ids import TopicPartition
 from wire.errors import ErrorCode
 from wire.messages.elect_leaders import (
     ElectLeadersRequest,

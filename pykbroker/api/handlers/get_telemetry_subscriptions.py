@@ -9,8 +9,8 @@ from __future__ import annotations
 
 from pykbroker.api.client_telemetry import get_or_register_client, require_telemetry
 from pykbroker.api.context import Context
+from pykbroker.base.machine.clock import random_uuid
 from pykbroker.core.telemetry.clients import CODECS
-from pykbroker.machine.clock import random_uuid
 from wire.messages.get_telemetry_subscriptions import (
     GetTelemetrySubscriptionsRequest,
     GetTelemetrySubscriptionsResponse,

@@ -12,9 +12,9 @@ from __future__ import annotations
 from pykbroker.api.context import Context
 from pykbroker.api.eager import eager
 from pykbroker.api.group_ids import require_group_id
+from pykbroker.base.machine.clock import Clock, random_uuid
 from pykbroker.core.groups.commands import Join, JoinProtocol, JoinResult
 from pykbroker.errors import ApiError
-from pykbroker.machine.clock import Clock, random_uuid
 from wire.errors import ErrorCode
 from wire.messages.join_group import JoinGroupRequest, JoinGroupResponse, JoinGroupResponseMember
 

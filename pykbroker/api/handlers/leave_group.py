@@ -9,9 +9,9 @@ from __future__ import annotations
 
 from pykbroker.api.context import Context
 from pykbroker.api.group_ids import require_group_id
+from pykbroker.base.machine.time_slice import TimeSlice
 from pykbroker.core.groups.commands import Leave, LeaveResult, LeavingMember, MemberLeaveResult
 from pykbroker.errors import ApiError
-from pykbroker.machine.time_slice import TimeSlice
 from wire.errors import ErrorCode
 from wire.messages.leave_group import LeaveGroupRequest, LeaveGroupResponse, MemberResponse
 

@@ -29,8 +29,8 @@ from pykbroker.api.error_codes import client_code
 from pykbroker.api.long_requests import Steps
 from pykbroker.api.partitions import PARTITION_ERRORS, error_rows
 from pykbroker.api.stranded_clients import record_rejection
+from pykbroker.base.machine.time_slice import TimeSlice
 from pykbroker.errors import ApiError
-from pykbroker.machine.time_slice import TimeSlice
 from pykbroker.server.partitions.offset_lookups import (
     EARLIEST,
     EARLIEST_LOCAL,

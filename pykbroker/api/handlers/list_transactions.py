@@ -9,12 +9,12 @@ from collections.abc import Container, Iterable
 
 from pykbroker.api.context import Context
 from pykbroker.api.long_requests import Steps, run_cooperatively
+from pykbroker.base.machine.time_slice import TimeSlice
 from pykbroker.core.controller.duplicate_names import distinct
 from pykbroker.core.transactions.commands import ListTransactions
 from pykbroker.core.transactions.records import Transaction
 from pykbroker.core.transactions.states import TxnState
 from pykbroker.errors import ApiError
-from pykbroker.machine.time_slice import TimeSlice
 from pykbroker.server.coordinators.pattern_matching import matching_names
 from wire.errors import ErrorCode
 from wire.messages.list_transactions import (

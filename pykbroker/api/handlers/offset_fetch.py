@@ -21,6 +21,7 @@ from pykbroker.api import offset_fetches
 from pykbroker.api.context import Context
 from pykbroker.api.controller_requests import translate_store_errors
 from pykbroker.api.error_codes import client_code
+from pykbroker.base.machine.time_slice import TimeSlice
 from pykbroker.core.cluster.image import ClusterImage
 from pykbroker.core.groups.commands import (
     NO_EPOCH,
@@ -29,7 +30,6 @@ from pykbroker.core.groups.commands import (
     ValidateOffsetFetch,
 )
 from pykbroker.errors import ApiError
-from pykbroker.machine.time_slice import TimeSlice
 from pykbroker.server.coordinators.znode_offsets import ZnodeOffsets
 from wire.errors import ErrorCode
 from wire.messages.offset_fetch import (

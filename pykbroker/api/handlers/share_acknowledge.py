@@ -21,9 +21,9 @@ from pykbroker.api.sharing import (
     requested_partitions,
     session_key,
 )
+from pykbroker.base.partition_ids import TopicIdPartition
 from pykbroker.core.sharing.sessions import FINAL_EPOCH, INITIAL_EPOCH
 from pykbroker.errors import ApiError
-from pykbroker.partition_ids import TopicIdPartition
 from wire.errors import ErrorCode
 from wire.messages.share_acknowledge import (
     LeaderIdAndEpoch,

@@ -33,12 +33,12 @@ from pykbroker.api.sharing import (
     session_key,
 )
 from pykbroker.api.stranded_clients import record_rejection
+from pykbroker.base.machine.time_slice import TimeSlice
+from pykbroker.base.partition_ids import TopicIdPartition
 from pykbroker.core.sharing.acquisition import AcquireRequest
 from pykbroker.core.sharing.sessions import FINAL_EPOCH, INITIAL_EPOCH, ShareSession
 from pykbroker.errors import ApiError
 from pykbroker.log.segments.file_slice import FileSlice
-from pykbroker.machine.time_slice import TimeSlice
-from pykbroker.partition_ids import TopicIdPartition
 from pykbroker.server.partitions.partition_reads import read_error_code
 from pykbroker.server.partitions.waiters import RequestWaiter
 from pykbroker.server.sharing.share_partition_manager import OpenSharePartition

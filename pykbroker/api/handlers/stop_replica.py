@@ -19,9 +19,9 @@ from __future__ import annotations
 
 from pykbroker.api.context import Context
 from pykbroker.api.controller_requests import check_controller_request, check_topic_names, logs_to_keep
+from pykbroker.base.program_log import get_logger
 from pykbroker.core.replication.replica_commands import ReplicaCommands, StopReplica
 from pykbroker.errors import ApiError
-from pykbroker.program_log import get_logger
 from wire.errors import ErrorCode
 from wire.messages.stop_replica import StopReplicaPartitionError, StopReplicaRequest, StopReplicaResponse
 

@@ -15,12 +15,12 @@ from functools import partial
 from pykbroker.api.context import Context
 from pykbroker.api.error_codes import client_code
 from pykbroker.api.transactions import map_concurrently
+from pykbroker.base.machine.time_slice import TimeSlice
+from pykbroker.base.partition_ids import TopicPartition
 from pykbroker.core.controller.duplicate_names import distinct
 from pykbroker.core.coordinator_machine import Producer
 from pykbroker.core.transactions.fencing import PartitionErrors, TxnMarker
 from pykbroker.errors import ApiError
-from pykbroker.machine.time_slice import TimeSlice
-from pykbroker.partition_ids import TopicPartition
 from wire.messages.write_txn_markers import (
     WritableTxnMarker,
     WritableTxnMarkerPartitionResult,

@@ -13,8 +13,8 @@ from pykbroker.api.producing.appender import Appender, PendingAck
 from pykbroker.api.producing.checks import ACKS_ALL
 from pykbroker.api.producing.errors import set_error
 from pykbroker.api.producing.responses import build_response
+from pykbroker.base.machine.files import OUT_OF_DESCRIPTORS
 from pykbroker.errors import ApiError
-from pykbroker.machine.files import OUT_OF_DESCRIPTORS
 from pykbroker.server.partitions.waiters import AWAITS_ACKS, RequestWaiter
 from wire.errors import ErrorCode
 from wire.messages.produce import ProduceResponse

@@ -21,12 +21,12 @@ from typing import TYPE_CHECKING, NamedTuple
 from pykbroker.api.context import Context
 from pykbroker.api.eager import eager
 from pykbroker.api.error_codes import client_error
+from pykbroker.base.partition_ids import TopicPartition
 from pykbroker.core.cluster.image import ClusterImage
 from pykbroker.core.coordinator_machine import Producer
 from pykbroker.core.transactions.commands import AddPartitions, VerifyPartitions
 from pykbroker.errors import ApiError
 from pykbroker.log.batches.validate import header_of
-from pykbroker.partition_ids import TopicPartition
 from pykbroker.server.coordinators.transaction_verification import PendingVerification
 from wire.errors import ErrorCode
 from wire.records.batch import BatchHeader

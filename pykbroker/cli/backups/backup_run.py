@@ -25,6 +25,8 @@ from copy import deepcopy
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, TypeVar
 
+from pykbroker.base.machine.clock import SystemClock
+from pykbroker.base.text.words import parse_list
 from pykbroker.cli.backups.folder import BackupFolder
 from pykbroker.cli.backups.manifest import Generation, Manifest, SavedOffset
 from pykbroker.cli.backups.source import (
@@ -48,8 +50,6 @@ from pykbroker.client.errors import BrokerUnavailable, CommandError, broker_erro
 from pykbroker.client.quota_requests import describe_client_quotas
 from pykbroker.client.read_ends import ReadableEnds, readable_ends, require_reached, stable_ends
 from pykbroker.client.topic_lookup import EARLIEST, format_topic_id, list_offsets, topic_metadata
-from pykbroker.machine.clock import SystemClock
-from pykbroker.text.words import parse_list
 from wire.errors import ErrorCode
 from wire.messages.metadata import MetadataRequest
 

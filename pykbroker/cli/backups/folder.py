@@ -14,6 +14,7 @@ import os
 from collections.abc import Iterator, Sequence
 from contextlib import closing, contextmanager
 
+from pykbroker.base.machine.files import TEMP_SUFFIX, DiskFiles
 from pykbroker.cli.backups.manifest import (
     Generation,
     InvalidManifest,
@@ -24,7 +25,6 @@ from pykbroker.cli.backups.manifest import (
 )
 from pykbroker.client.errors import CommandError
 from pykbroker.client.record_files.atomic_files import remove_paths
-from pykbroker.machine.files import TEMP_SUFFIX, DiskFiles
 from wire.records.batch import crc32c
 
 MANIFEST = "backup.jsonl"

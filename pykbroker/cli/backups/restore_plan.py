@@ -12,6 +12,8 @@ from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
+from pykbroker.base.machine.clock import SystemClock
+from pykbroker.base.text.words import parse_list, pluralize
 from pykbroker.cli.backups.folder import BackupFolder
 from pykbroker.cli.backups.manifest import Generation, SavedOffset
 from pykbroker.cli.backups.saved_records import OffsetMap, SavedRecords
@@ -25,8 +27,6 @@ from pykbroker.client.record_chunks import RecordChunk
 from pykbroker.client.retention import UNLIMITED, Retention, RetentionCheck, WouldExpire
 from pykbroker.client.topic_lookup import LATEST, list_offsets, require_topics
 from pykbroker.client.topic_requests import add_partitions, create_topic, topic_exists
-from pykbroker.machine.clock import SystemClock
-from pykbroker.text.words import parse_list, pluralize
 from wire.records.batch import NO_TIMESTAMP, read_header
 
 if TYPE_CHECKING:

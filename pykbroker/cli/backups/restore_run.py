@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
 
+from pykbroker.base.text.words import join_first
 from pykbroker.cli.backups.folder import BackupFolder
 from pykbroker.cli.backups.manifest import Generation, Quota, SavedOffset
 from pykbroker.cli.backups.permissions import require_permissions
@@ -39,7 +40,6 @@ from pykbroker.client.topic_requests import add_partitions, create_topic, topic_
 from pykbroker.core.security.operations import AclOperation
 from pykbroker.registry.records import TOPIC as SCHEMAS_TOPIC
 from pykbroker.registry.topic import ensure_compacted
-from pykbroker.text.words import join_first
 from wire.records.batch import HEADER_SIZE
 from wire.records.record import Record
 

@@ -10,12 +10,12 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from hmac import compare_digest
 
+from pykbroker.base.machine.clock import SystemClock
 from pykbroker.client.cluster import Cluster
 from pykbroker.client.errors import CommandError
 from pykbroker.client.record_reader import RecordReader
 from pykbroker.client.topic_lookup import offset_bounds, require_topics
 from pykbroker.client.topic_requests import topic_exists
-from pykbroker.machine.clock import SystemClock
 from pykbroker.registry.names import context_of
 from pykbroker.registry.records import (
     CONFIG,

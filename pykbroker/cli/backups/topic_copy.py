@@ -15,6 +15,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 
+from pykbroker.base.machine.clock import SystemClock
 from pykbroker.cli.backups.folder import BackupFolder
 from pykbroker.cli.backups.manifest import Generation, LastBatch, SavedPartition, Segment
 from pykbroker.client.cluster import Cluster
@@ -22,7 +23,6 @@ from pykbroker.client.errors import BrokerUnavailable, CommandError
 from pykbroker.client.read_ends import last_stable_offsets
 from pykbroker.client.record_files.segment_files import without_records_before
 from pykbroker.client.record_reader import FetchedBatches, RecordReader, RecordsDeleted
-from pykbroker.machine.clock import SystemClock
 from wire.errors import WireError
 from wire.records.batch import (
     CONTROL_BIT,

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import click
 
-from pykbroker import program_log
+from pykbroker.base import program_log
+from pykbroker.base.program_log import LEVELS
 from pykbroker.cli.cluster.member import ClusterPlan
 from pykbroker.cli.cluster.supervisor import run
 from pykbroker.cli.command_tree import command
 from pykbroker.cli.options import argument, flag, option
 from pykbroker.cli.server_options import EMULATE, RACES, SERVE_HELP, with_emulation
-from pykbroker.program_log import LEVELS
 
 DEFAULT_LISTEN = "127.0.0.1:9092"
 

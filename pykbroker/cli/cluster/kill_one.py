@@ -6,12 +6,12 @@ from collections.abc import Sequence
 
 import trio
 
+from pykbroker.base.processes.children import Child
+from pykbroker.base.processes.ready_notification import print_status
+from pykbroker.base.processes.standard_streams import read_stdin
+from pykbroker.base.text.words import pluralize
 from pykbroker.cli.cluster.member import ClusterProcess, LineReader
 from pykbroker.cli.cluster.view import POLL_INTERVAL_S, ClusterView
-from pykbroker.processes.children import Child
-from pykbroker.processes.ready_notification import print_status
-from pykbroker.processes.standard_streams import read_stdin
-from pykbroker.text.words import pluralize
 from wire.messages.metadata import MetadataResponse
 
 

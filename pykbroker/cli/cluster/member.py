@@ -8,13 +8,13 @@ from typing import NamedTuple
 
 import trio
 
-from pykbroker.errors import ConfigError, StartError
-from pykbroker.machine.localhost import (
+from pykbroker.base.machine.localhost import (
     IPV4_LOOPBACK,
     LOCALHOST,
 )
-from pykbroker.processes.children import Child, Fork, spawn
-from pykbroker.processes.interpreter import python_command
+from pykbroker.base.processes.children import Child, Fork, spawn
+from pykbroker.base.processes.interpreter import python_command
+from pykbroker.errors import ConfigError, StartError
 
 STOP_TIMEOUT_S = 15.0  # for each broker, before it is killed
 CONNECTION_TIMEOUT_MS = 60_000  # The metadata server may be slow to start, but must not be missing.

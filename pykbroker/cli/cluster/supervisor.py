@@ -18,6 +18,21 @@ from contextlib import suppress
 import trio
 
 from pykbroker.assembly.process import run_loop, stop_on_signals
+from pykbroker.base.machine.files import Files
+from pykbroker.base.machine.localhost import (
+    LOCALHOST,
+)
+from pykbroker.base.machine.network import reserve_ports
+from pykbroker.base.machine.world import World, real_world
+from pykbroker.base.processes.children import Child, get_fork
+from pykbroker.base.processes.ready_notification import connect_address, print_status, report_ready
+from pykbroker.base.processes.this_process import (
+    block_stop_signals,
+    raise_open_files_limit,
+    unblock_stop_signals,
+)
+from pykbroker.base.program_log import get_logger
+from pykbroker.base.text.addresses import bracket_host
 from pykbroker.cli.cluster.kill_one import kill_on_demand
 from pykbroker.cli.cluster.member import ClusterPlan, ClusterProcess, LineReader
 from pykbroker.cli.cluster.metadata_server import MetadataServer, open_server, secured_server
@@ -30,19 +45,8 @@ from pykbroker.config.loading import NamedOptions, load, parse_listen_option
 from pykbroker.config.metadata_exposure import EXPOSED, is_security_configured
 from pykbroker.errors import ExitCode, StartError
 from pykbroker.log.directories.log_dir import read_meta_properties
-from pykbroker.machine.files import Files
-from pykbroker.machine.localhost import (
-    LOCALHOST,
-)
-from pykbroker.machine.network import reserve_ports
-from pykbroker.machine.world import World, real_world
-from pykbroker.processes.children import Child, get_fork
-from pykbroker.processes.ready_notification import connect_address, print_status, report_ready
-from pykbroker.processes.this_process import block_stop_signals, raise_open_files_limit, unblock_stop_signals
-from pykbroker.program_log import get_logger
 from pykbroker.registry.settings import read_settings
 from pykbroker.server.net.binding import bind_option
-from pykbroker.text.addresses import bracket_host
 
 logger = get_logger(__name__)
 

@@ -7,14 +7,14 @@ from contextlib import suppress
 
 import trio
 
+from pykbroker.base.machine.world import World
+from pykbroker.base.text.addresses import split_address
 from pykbroker.cli.cluster.member import ClusterPlan, ClusterProcess
 from pykbroker.config.inter_broker import inter_broker_listener
 from pykbroker.config.loading import NamedOptions, load
-from pykbroker.machine.world import World
 from pykbroker.server.peers.connections import PeerNetwork
 from pykbroker.server.peers.peer import Peer, PeerRequest
 from pykbroker.server.peers.secure_network import command_network
-from pykbroker.text.addresses import split_address
 from wire.messages.metadata import MetadataRequest, MetadataResponse
 
 METADATA = PeerRequest(MetadataRequest, MetadataResponse, 9)  # every emulated release accepts this version

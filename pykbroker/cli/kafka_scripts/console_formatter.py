@@ -10,9 +10,9 @@ import uuid
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING
 
+from pykbroker.base.text.terminal import decode_for_display, escape_lines
 from pykbroker.cli.kafka_scripts.script import java_number, parse_bool_property
 from pykbroker.client.errors import CommandError
-from pykbroker.text.terminal import decode_for_display, escape_lines
 
 if TYPE_CHECKING:
     from pykbroker.client.record_receiver import ConsumedRecord

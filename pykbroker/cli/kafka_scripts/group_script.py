@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
+from pykbroker.base.text.terminal import escape_line
 from pykbroker.cli.client_options import Cluster
 from pykbroker.cli.kafka_scripts.group_options import Columns, GroupKind, GroupOptions, TopicGroupOptions
 from pykbroker.cli.kafka_scripts.java_errors import java_error
@@ -23,7 +24,6 @@ from pykbroker.client.group_offsets import NO_PARTITION, PartitionLag, delete_of
 from pykbroker.client.offset_reset import parse_topic_partitions
 from pykbroker.client.topic_lookup import all_topics, group_by_topic
 from pykbroker.errors import ApiError
-from pykbroker.text.terminal import escape_line
 from wire.errors import ErrorCode
 
 if TYPE_CHECKING:

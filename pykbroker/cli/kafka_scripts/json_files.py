@@ -6,10 +6,10 @@ import json
 import re
 from typing import Any
 
+from pykbroker.base.text.files import read_text
+from pykbroker.base.text.json_text import parse_json
 from pykbroker.client.errors import CommandError
 from pykbroker.errors import StartError, shorten
-from pykbroker.text.files import read_text
-from pykbroker.text.json_text import parse_json
 
 PROPOSED = "Proposed partition reassignment configuration"
 CURRENT = "Current partition replica assignment"

@@ -1,5 +1,7 @@
 from __future__ import annotations
 
+from pykbroker.base.machine.clock import SystemClock, random_uuid
+from pykbroker.base.uuids import format_uuid
 from pykbroker.cli.client_options import CLUSTER, Cluster
 from pykbroker.cli.kafka_scripts.script import java_text, print_failure, script
 from pykbroker.cli.options import flag, option
@@ -11,8 +13,6 @@ from pykbroker.client.config_requests import (
     list_config_resources,
 )
 from pykbroker.client.errors import CommandError
-from pykbroker.machine.clock import SystemClock, random_uuid
-from pykbroker.uuids import format_uuid
 
 
 @script(

@@ -5,6 +5,7 @@ from collections.abc import Iterable, Mapping, Sequence
 
 import click
 
+from pykbroker.base.text.words import parse_list
 from pykbroker.cli.client_options import CLUSTER, Cluster
 from pykbroker.cli.kafka_scripts.script import (
     Script,
@@ -31,7 +32,6 @@ from pykbroker.client.group_descriptions import list_all_groups
 from pykbroker.client.quota_requests import alter_quotas, describe_client_quotas
 from pykbroker.client.topic_lookup import all_topics
 from pykbroker.core.security.scram_limits import MIN_ITERATIONS
-from pykbroker.text.words import parse_list
 
 QUOTAS = {"users": "user", "clients": "client-id", "ips": "ip"}
 """The entity types that have quotas, with their names in the quota APIs."""

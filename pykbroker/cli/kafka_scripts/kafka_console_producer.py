@@ -4,6 +4,7 @@ import sys
 
 import click
 
+from pykbroker.base.processes.standard_streams import stdin_reader
 from pykbroker.cli.client_options import CONNECT_WITH_RETRIES, Cluster, connection_options
 from pykbroker.cli.command_tree import Command
 from pykbroker.cli.kafka_scripts.line_parser import LineParser
@@ -20,7 +21,6 @@ from pykbroker.cli.record_lines import numbered_lines
 from pykbroker.client.errors import CommandError
 from pykbroker.client.record_sender import OutgoingRecord, RecordSender
 from pykbroker.client.topic_requests import auto_create
-from pykbroker.processes.standard_streams import stdin_reader
 
 POLL_INTERVAL_RECORDS = 1000
 """The number of records after which the producer handles its delivery reports."""

@@ -4,6 +4,7 @@ import re
 from datetime import datetime
 from typing import NamedTuple
 
+from pykbroker.base.machine.clock import SystemClock
 from pykbroker.cli.client_options import Cluster, connection_options
 from pykbroker.cli.command_tree import Command
 from pykbroker.cli.kafka_scripts.record_printer import IdleTimeout
@@ -17,7 +18,6 @@ from pykbroker.client.record_receiver import (
     TopicSubscription,
     create_standalone_receiver,
 )
-from pykbroker.machine.clock import SystemClock
 
 TOTAL_HEADINGS = "data.consumed.in.MB, MB.sec, data.consumed.in.nMsg, nMsg.sec"
 FETCH_HEADINGS = "rebalance.time.ms, fetch.time.ms, fetch.MB.sec, fetch.nMsg.sec"

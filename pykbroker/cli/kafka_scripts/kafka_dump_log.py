@@ -3,6 +3,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import NamedTuple
 
+from pykbroker.base.text.terminal import decode_for_display
 from pykbroker.cli.kafka_scripts.index_dump import base_offset, index_lines
 from pykbroker.cli.kafka_scripts.script import ignored_options, script
 from pykbroker.cli.options import flag, one_of, option
@@ -10,7 +11,6 @@ from pykbroker.cli.tables import print_lines
 from pykbroker.client.errors import CommandError
 from pykbroker.client.internal_records import dump_key_and_value
 from pykbroker.client.record_files.segment_files import stored_batches
-from pykbroker.text.terminal import decode_for_display
 from wire.errors import WireError
 from wire.records.batch import (
     DELETE_HORIZON_BIT,

@@ -3,14 +3,14 @@ from __future__ import annotations
 import re
 from collections.abc import Callable
 
+from pykbroker.base.text.java_patterns import compile_pattern
+from pykbroker.base.text.words import strip_list_spaces
 from pykbroker.cli.client_options import Cluster, connection_options
 from pykbroker.cli.kafka_scripts.script import script
 from pykbroker.cli.options import flag, option
 from pykbroker.cli.tables import print_lines
 from pykbroker.client.errors import CommandError
 from pykbroker.client.topic_lookup import all_topics, list_offsets, require_leaders
-from pykbroker.text.java_patterns import compile_pattern
-from pykbroker.text.words import strip_list_spaces
 
 TIMES = {
     "latest": -1,

@@ -3,6 +3,7 @@ from __future__ import annotations
 import json
 from collections.abc import Mapping
 
+from pykbroker.base.text.words import parse_list
 from pykbroker.cli.client_options import CLUSTER, Cluster
 from pykbroker.cli.kafka_scripts.java_errors import java_exception
 from pykbroker.cli.kafka_scripts.script import script
@@ -11,7 +12,6 @@ from pykbroker.cli.reassign import parse_broker_ids
 from pykbroker.cli.tables import print_lines
 from pykbroker.client.errors import CommandError
 from pykbroker.client.log_dir_requests import LogDirs, describe_log_dirs
-from pykbroker.text.words import parse_list
 
 
 @script(

@@ -11,14 +11,14 @@ import sys
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
+from pykbroker.base.machine.clock import SystemClock
+from pykbroker.base.uuids import format_uuid
 from pykbroker.cli.client_options import CLUSTER, Cluster
 from pykbroker.cli.kafka_scripts.script import ignored_options, reject_unsupported, script
 from pykbroker.cli.options import argument, flag
 from pykbroker.cli.tables import print_lines
 from pykbroker.client.errors import CommandError
 from pykbroker.client.quorum_requests import describe_quorum
-from pykbroker.machine.clock import SystemClock
-from pykbroker.uuids import format_uuid
 from wire.messages.metadata import MetadataRequest
 from zk.ensemble.change_rules import PENDING_CHANGE
 

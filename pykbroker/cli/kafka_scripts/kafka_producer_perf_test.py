@@ -9,6 +9,8 @@ from typing import Any
 import click
 from confluent_kafka import KafkaException, Producer
 
+from pykbroker.base.machine.clock import SystemClock
+from pykbroker.base.text.files import read_text
 from pykbroker.cli.client_options import Cluster, connection_options
 from pykbroker.cli.command_tree import Command
 from pykbroker.cli.kafka_scripts.perf_report import PerfReport
@@ -17,8 +19,6 @@ from pykbroker.cli.options import flag, option
 from pykbroker.client.errors import CommandError
 from pykbroker.client.librdkafka import convert_error, create_client, librdkafka_settings
 from pykbroker.client.topic_requests import auto_create
-from pykbroker.machine.clock import SystemClock
-from pykbroker.text.files import read_text
 
 PROPERTY_OPTIONS = "--producer-props", "--command-property"
 MAX_PAYLOADS = 100

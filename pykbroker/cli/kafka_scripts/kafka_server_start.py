@@ -5,13 +5,13 @@ from __future__ import annotations
 import os
 import subprocess
 
+from pykbroker.base.processes.interpreter import python_command
 from pykbroker.cli.kafka_scripts.script import script
 from pykbroker.cli.options import argument, flag, option
 from pykbroker.cli.serve import run_serve
 from pykbroker.cli.server_options import ServeOptions
 from pykbroker.cli.tables import print_lines
 from pykbroker.client.errors import CommandError
-from pykbroker.processes.interpreter import python_command
 
 OUTPUT = "kafkaServer.out"
 

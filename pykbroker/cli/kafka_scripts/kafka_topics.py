@@ -5,6 +5,9 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
+from pykbroker.base.text.java_patterns import compile_pattern
+from pykbroker.base.text.words import strip_list_spaces
+from pykbroker.base.uuids import format_uuid
 from pykbroker.cli.client_options import CLUSTER, Cluster, parse_pairs
 from pykbroker.cli.kafka_scripts.script import ignored_options, print_failure, script
 from pykbroker.cli.options import Options, flag, option, options
@@ -14,9 +17,6 @@ from pykbroker.client.errors import CommandError
 from pykbroker.client.reassignment_requests import PartitionReassignment, list_reassignments
 from pykbroker.client.topic_lookup import all_topics, eligible_leaders
 from pykbroker.client.topic_requests import add_partitions, create_topic, delete_topics
-from pykbroker.text.java_patterns import compile_pattern
-from pykbroker.text.words import strip_list_spaces
-from pykbroker.uuids import format_uuid
 from wire.errors import ErrorCode
 
 if TYPE_CHECKING:

@@ -3,6 +3,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Sequence
 
+from pykbroker.base.machine.clock import SystemClock
 from pykbroker.cli.client_options import CLUSTER, Cluster
 from pykbroker.cli.kafka_scripts.script import script
 from pykbroker.cli.options import argument, option
@@ -18,7 +19,6 @@ from pykbroker.client.transaction_requests import (
     force_terminate,
     get_transaction,
 )
-from pykbroker.machine.clock import SystemClock
 
 ACTIONS = ("list", "describe", "describe-producers", "abort", "find-hanging", "forceTerminateTransaction")
 MS_PER_MINUTE = 60_000

@@ -11,6 +11,7 @@ from collections import defaultdict
 import click
 from confluent_kafka import Consumer, KafkaException, TopicPartition
 
+from pykbroker.base.machine.clock import SystemClock
 from pykbroker.cli.client_options import CONNECT_WITH_RETRIES, Cluster, connection_options
 from pykbroker.cli.command_tree import Command
 from pykbroker.cli.kafka_scripts.script import script
@@ -22,7 +23,6 @@ from pykbroker.client.librdkafka import (
     raise_unless_transient,
 )
 from pykbroker.client.record_receiver import to_consumed_record
-from pykbroker.machine.clock import SystemClock
 
 MAX_POLL_RECORDS = 500  # The Java client's default for max.poll.records.
 POLL_TIMEOUT_S = 0.5

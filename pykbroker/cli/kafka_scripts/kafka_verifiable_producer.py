@@ -12,6 +12,7 @@ from itertools import count
 import click
 from confluent_kafka import KafkaError, Message, Producer
 
+from pykbroker.base.machine.clock import SystemClock
 from pykbroker.cli.client_options import CONNECT_WITH_RETRIES, Cluster, connection_options
 from pykbroker.cli.command_tree import Command
 from pykbroker.cli.kafka_scripts.kafka_producer_perf_test import send
@@ -19,7 +20,6 @@ from pykbroker.cli.kafka_scripts.script import script
 from pykbroker.cli.options import option
 from pykbroker.client.librdkafka import create_client, librdkafka_settings
 from pykbroker.client.topic_requests import auto_create
-from pykbroker.machine.clock import SystemClock
 
 
 @script("pykbroker kafka-verifiable-producer --topic orders --max-messages 100", cls=Command)

@@ -7,10 +7,10 @@ from collections.abc import Iterable, Sequence
 
 from confluent_kafka import KafkaError, Message
 
+from pykbroker.base.machine.clock import SystemClock
 from pykbroker.cli.tables import print_lines
 from pykbroker.client.errors import CommandError, print_notice
 from pykbroker.client.librdkafka import convert_error
-from pykbroker.machine.clock import SystemClock
 
 MB = 1024 * 1024
 MAX_REPORTED_FAILURES = 10

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 
 import click
 
+from pykbroker.base.machine.clock import SystemClock
 from pykbroker.cli.kafka_scripts.console_formatter import DEFAULT_PROPERTIES, MessageFormatter
 from pykbroker.cli.kafka_scripts.schema_formatter import (
     FORMATTER_DEFAULTS,
@@ -19,7 +20,6 @@ from pykbroker.cli.kafka_scripts.script import merge_properties
 from pykbroker.cli.options import Options, flag, option
 from pykbroker.client.errors import CommandError, print_notice
 from pykbroker.client.internal_records import FORMATTERS, format_internal_record
-from pykbroker.machine.clock import SystemClock
 
 if TYPE_CHECKING:
     from pykbroker.client.record_receiver import ConsumedRecord, RecordSource

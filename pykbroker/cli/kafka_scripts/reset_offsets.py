@@ -9,6 +9,10 @@ from collections.abc import Collection, Mapping, Sequence
 from datetime import UTC
 from typing import TYPE_CHECKING
 
+from pykbroker.base.machine.clock import SystemClock
+from pykbroker.base.text.files import read_text
+from pykbroker.base.text.times import parse_time
+from pykbroker.base.text.words import pluralize
 from pykbroker.cli.client_options import Cluster
 from pykbroker.cli.kafka_scripts.script import print_rows
 from pykbroker.cli.tables import print_lines
@@ -19,10 +23,6 @@ from pykbroker.client.group_offsets import set_offsets
 from pykbroker.client.offset_reset import OffsetChange, plan_reset, plan_reset_to_offsets
 from pykbroker.client.offset_target import Target
 from pykbroker.client.topic_lookup import EARLIEST, LATEST
-from pykbroker.machine.clock import SystemClock
-from pykbroker.text.files import read_text
-from pykbroker.text.times import parse_time
-from pykbroker.text.words import pluralize
 
 if TYPE_CHECKING:
     from pykbroker.cli.kafka_scripts.group_options import GroupKind, GroupOptions

@@ -9,6 +9,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 from urllib.parse import quote
 
+from pykbroker.base.text.files import read_text
 from pykbroker.cli.kafka_scripts.script import parse_bool_property
 from pykbroker.client.connection import tls_context
 from pykbroker.client.errors import CommandError
@@ -17,7 +18,6 @@ from pykbroker.registry.schemas.avro.schema import AvroSchema
 from pykbroker.registry.schemas.avro.types import Named
 from pykbroker.registry.values.client import Document, RegistryClient, schema_document
 from pykbroker.registry.values.serde import Serializer
-from pykbroker.text.files import read_text
 
 if TYPE_CHECKING:
     from pykbroker.registry.schemas import Schema

@@ -17,6 +17,8 @@ from typing import Any, TypeVar
 import click
 from click.core import ParameterSource
 
+from pykbroker.base.text.files import read_text
+from pykbroker.base.text.words import parse_bool
 from pykbroker.cli.client_options import parse_pairs
 from pykbroker.cli.command_tree import Command
 from pykbroker.cli.script_option import ScriptOption
@@ -24,8 +26,6 @@ from pykbroker.cli.tables import print_lines
 from pykbroker.client.errors import CommandError, print_notice
 from pykbroker.config.properties import parse_properties_file
 from pykbroker.errors import StartError
-from pykbroker.text.files import read_text
-from pykbroker.text.words import parse_bool
 
 F = TypeVar("F", bound=Callable[..., Any])
 T = TypeVar("T", str, str | None)

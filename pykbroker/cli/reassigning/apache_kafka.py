@@ -5,6 +5,9 @@ from __future__ import annotations
 import heapq
 from collections import defaultdict
 
+from pykbroker.base.machine import system
+from pykbroker.base.machine.clock import SystemClock
+from pykbroker.base.text.words import format_bytes
 from pykbroker.cli.reassigning.delays import format_partitions
 from pykbroker.cli.reassigning.mover import MAX_IN_FLIGHT
 from pykbroker.cli.reassigning.replica_placement import Assignment
@@ -13,9 +16,6 @@ from pykbroker.client import TopicPartition
 from pykbroker.client.cluster import Cluster
 from pykbroker.client.config_requests import describe_topic_configs
 from pykbroker.client.errors import CommandError, print_notice
-from pykbroker.machine import system
-from pykbroker.machine.clock import SystemClock
-from pykbroker.text.words import format_bytes
 from wire.messages.api_versions import ApiVersionsRequest
 from wire.messages.leader_and_isr import LeaderAndIsrRequest
 from wire.messages.share_fetch import ShareFetchRequest

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from pykbroker.base.machine.clock import SystemClock
+from pykbroker.base.text.words import pluralize
 from pykbroker.cli.progress import Progress
 from pykbroker.cli.reassigning.delays import Delays, format_partitions
 from pykbroker.cli.reassigning.snapshot import read_partitions
 from pykbroker.client import TopicPartition, reassignment_requests
 from pykbroker.client.cluster import RESTART_TIMEOUT_MS, Cluster
-from pykbroker.machine.clock import SystemClock
-from pykbroker.text.words import pluralize
 
 BATCH_SIZE = 50
 

@@ -26,6 +26,9 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from itertools import islice
 
+from pykbroker.base.machine import system
+from pykbroker.base.machine.clock import SystemClock
+from pykbroker.base.text.words import pluralize
 from pykbroker.cli.kafka_scripts.reassignment_throttles import Move
 from pykbroker.cli.progress import Progress
 from pykbroker.cli.reassigning.copy_monitor import CopyMonitor
@@ -43,9 +46,6 @@ from pykbroker.cli.reassigning.throttle import Throttle
 from pykbroker.client import TopicPartition, reassignment_requests
 from pykbroker.client.cluster import Cluster
 from pykbroker.client.errors import BrokerUnavailable, CommandError
-from pykbroker.machine import system
-from pykbroker.machine.clock import SystemClock
-from pykbroker.text.words import pluralize
 
 MAX_IN_FLIGHT = 50
 STEP_INTERVAL_S = 0.1

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Collection, Sequence
 
+from pykbroker.base.text.words import pluralize
 from pykbroker.cli.reassigning.replica_placement import Assignment, place_replicas, replace_brokers
 from pykbroker.cli.reassigning.snapshot import Disks, Snapshot
 from pykbroker.client import TopicPartition
 from pykbroker.client.errors import CommandError, print_notice
-from pykbroker.text.words import pluralize
 
 
 def plan_move(

@@ -6,13 +6,13 @@ import sys
 from collections import Counter, defaultdict
 from collections.abc import Sequence
 
+from pykbroker.base.text.words import format_bytes, pluralize
 from pykbroker.cli.reassigning.plans import how_to_uncordon
 from pykbroker.cli.reassigning.replica_placement import Assignment
 from pykbroker.cli.reassigning.snapshot import Disks, Snapshot
 from pykbroker.cli.tables import print_rows
 from pykbroker.client.errors import CommandError, print_notice
 from pykbroker.client.log_dir_requests import LogDirs, replica_sizes, usable_log_dirs
-from pykbroker.text.words import format_bytes, pluralize
 
 MAX_PERCENT_OF_FREE_SPACE = 90
 """The rest is left for the records that producers write during the copy."""

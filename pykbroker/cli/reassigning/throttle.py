@@ -22,6 +22,7 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 
+from pykbroker.base.text.words import parse_list
 from pykbroker.cli.kafka_scripts.reassignment_throttles import (
     REPLICATION_RATE_CONFIGS,
     THROTTLED_REPLICAS_CONFIGS,
@@ -39,7 +40,6 @@ from pykbroker.client.config_requests import (
 )
 from pykbroker.client.errors import BrokerUnavailable, CommandError
 from pykbroker.client.topic_lookup import all_topics
-from pykbroker.text.words import parse_list
 from wire.messages.metadata import MetadataRequest
 
 RECEIPT_OFFSET = 1_000_000_000

@@ -8,8 +8,8 @@ import stat
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, suppress
 
+from pykbroker.base.machine.files import DiskFiles
 from pykbroker.client.errors import CommandError
-from pykbroker.machine.files import DiskFiles
 
 
 @contextmanager

@@ -22,11 +22,11 @@ from functools import partial
 from itertools import chain, islice
 from typing import Any
 
+from pykbroker.base.text.json_text import parse_json
+from pykbroker.base.text.words import match_name
 from pykbroker.client.record_files.csv_rows import Header, Row, Table, cells_of
 from pykbroker.client.record_files.foreign_records import INTEGER_FIELDS, canonical_field
 from pykbroker.errors import shorten
-from pykbroker.text.json_text import parse_json
-from pykbroker.text.words import match_name
 from wire.records.json_lines import FIELDS, to_json_value
 
 MAX_NAMES_CHARS = 300

@@ -11,8 +11,8 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import chain, islice, pairwise
 from typing import NamedTuple
 
+from pykbroker.base.text.words import strip_quotes
 from pykbroker.client.record_files.csv_escapes import BACKSLASH, detect_escape, to_standard_csv
-from pykbroker.text.words import strip_quotes
 
 SEPARATORS = ",;\t|"
 SEPARATOR_LINE = re.compile(r'"?sep=(.)"?[,;\t]*\s*', re.IGNORECASE)

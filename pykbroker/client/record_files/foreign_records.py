@@ -14,8 +14,8 @@ from datetime import UTC
 from functools import cache
 from typing import Any, Self
 
+from pykbroker.base.text.times import epoch_to_ms, parse_time
 from pykbroker.errors import shorten
-from pykbroker.text.times import epoch_to_ms, parse_time
 from wire.records.batch import NO_TIMESTAMP
 from wire.records.json_lines import CREATE_TIME, FIELDS, KNOWN_FIELDS, LOG_APPEND_TIME, to_json_value
 

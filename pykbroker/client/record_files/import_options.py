@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 
+from pykbroker.base.machine.clock import SystemClock
+from pykbroker.base.text.words import join_first
 from pykbroker.client.errors import CommandError, print_notice
-from pykbroker.machine.clock import SystemClock
-from pykbroker.text.words import join_first
 
 
 class MixedTopics(CommandError):

@@ -13,6 +13,10 @@ from itertools import chain, dropwhile
 from json import loads
 from typing import Any, NamedTuple, cast
 
+from pykbroker.base.processes.programs import quote_argument
+from pykbroker.base.text.json_text import parse_json, parse_json_stream
+from pykbroker.base.text.lines import InputLines, decode_lines
+from pykbroker.base.text.paths import parse_path
 from pykbroker.client.errors import CommandError
 from pykbroker.client.record_chunks import RecordChunk, ordered_chunks
 from pykbroker.client.record_files.byte_encodings import TEXT, Origin
@@ -30,10 +34,6 @@ from pykbroker.client.record_files.json_keys import keep_key_text
 from pykbroker.client.record_files.parquet_file import read_parquet
 from pykbroker.client.record_files.record_documents import NumberedValue, convert_documents
 from pykbroker.client.record_files.segment_files import read_segments
-from pykbroker.processes.programs import quote_argument
-from pykbroker.text.json_text import parse_json, parse_json_stream
-from pykbroker.text.lines import InputLines, decode_lines
-from pykbroker.text.paths import parse_path
 from wire.records.record import Record
 
 READ_BYTES = 1 << 20

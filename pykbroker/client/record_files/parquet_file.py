@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from types import NoneType
 from typing import Any
 
+from pykbroker.base.installation.install_commands import extra_install_command
 from pykbroker.client.errors import CommandError
 from pykbroker.client.record_chunks import RecordChunk, chunks_of_columns
 from pykbroker.client.record_files.foreign_records import (
@@ -17,7 +18,6 @@ from pykbroker.client.record_files.foreign_records import (
 )
 from pykbroker.client.record_files.import_options import ImportOptions
 from pykbroker.client.record_reader import FetchedRecord, RecordReader
-from pykbroker.installation.install_commands import extra_install_command
 from wire.records.batch import NO_TIMESTAMP
 from wire.records.json_lines import (
     CREATE_TIME,

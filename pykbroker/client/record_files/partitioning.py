@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
 
+from pykbroker.base.text.words import pluralize
 from pykbroker.client.errors import CommandError
 from pykbroker.client.partitioner import partition_for_key
 from pykbroker.client.record_chunks import RecordChunk, to_chunks
-from pykbroker.text.words import pluralize
 from wire.records.record import Record
 
 AssignedChunk = tuple[int, RecordChunk]

@@ -16,10 +16,10 @@ from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from typing import IO
 
+from pykbroker.base.processes.programs import quote_argument
 from pykbroker.client.errors import CommandError
 from pykbroker.client.record_chunks import RecordChunk
 from pykbroker.client.record_reader import RecordReader
-from pykbroker.processes.programs import quote_argument
 from wire.errors import WireError
 from wire.records.batch import (
     CODEC_MASK,

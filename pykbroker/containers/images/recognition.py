@@ -8,11 +8,11 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
+from pykbroker.base.text.files import read_text
 from pykbroker.containers.images.families import FAMILIES, STRIMZI, family_of
 from pykbroker.containers.images.family import Role
 from pykbroker.containers.images.names import parse_image, without_default_prefix
 from pykbroker.errors import ExitCode, StartError
-from pykbroker.text.files import read_text
 
 if TYPE_CHECKING:
     from pykbroker.containers.service import Service

@@ -10,6 +10,7 @@ import re
 from collections.abc import Collection
 from typing import NamedTuple
 
+from pykbroker.base.text.words import parse_list
 from pykbroker.config.environ import setting_name
 from pykbroker.config.image_variables import CLUSTER_IDS
 from pykbroker.config.sasl_variables import (
@@ -28,7 +29,6 @@ from pykbroker.containers.planning.missing_jaas import remove_missing_file
 from pykbroker.containers.planning.start_command import StartCommand
 from pykbroker.containers.service import Service
 from pykbroker.errors import ExitCode, StartError
-from pykbroker.text.words import parse_list
 
 FAMILY_VARIABLES = re.compile("|".join(each.variables for each in KAFKA_FAMILIES))
 """The variables that only some families read."""

@@ -9,6 +9,8 @@ from abc import abstractmethod
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
+from pykbroker.base.machine.clock import SystemClock, random_uuid
+from pykbroker.base.uuids import format_uuid
 from pykbroker.containers.images import families
 from pykbroker.containers.programs.container import ContainerSystem
 from pykbroker.containers.programs.scram import option_values, parse_credentials
@@ -26,8 +28,6 @@ from pykbroker.containers.shell.system import (
     require_known,
 )
 from pykbroker.containers.spec import ScramCredential
-from pykbroker.machine.clock import SystemClock, random_uuid
-from pykbroker.uuids import format_uuid
 
 ENTRY_POINTS = {
     *(path for family in families.FAMILIES for path in family.entrypoint),

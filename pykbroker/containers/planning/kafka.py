@@ -8,6 +8,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import NamedTuple
 
+from pykbroker.base.program_log import get_logger
+from pykbroker.base.text.words import parse_list
 from pykbroker.config.broker import BrokerConfig, base_setting
 from pykbroker.config.emulation import SETTING as EMULATE
 from pykbroker.config.environ import setting_name
@@ -26,8 +28,6 @@ from pykbroker.containers.planning.start_command import StartCommand
 from pykbroker.containers.service import Service
 from pykbroker.containers.spec import ScramCredential
 from pykbroker.errors import ConfigError
-from pykbroker.program_log import get_logger
-from pykbroker.text.words import parse_list
 
 logger = get_logger("pykbroker.containers")
 

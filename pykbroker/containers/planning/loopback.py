@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from pykbroker.base.text.addresses import is_loopback
 from pykbroker.config.image_variables import LOOPBACK
 from pykbroker.config.inter_broker import inter_broker_listener
 from pykbroker.config.listeners import ListenerAddress, advertised_listeners, broker_listeners
@@ -12,7 +13,6 @@ from pykbroker.containers.planning.kafka import BrokerService
 from pykbroker.containers.service import Service
 from pykbroker.containers.spec import DOCKER_HOSTS, HOST, BrokerSpec, Forward, loopback_settings
 from pykbroker.errors import ConfigError
-from pykbroker.text.addresses import is_loopback
 
 
 class ServicePorts:

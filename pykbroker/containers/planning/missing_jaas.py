@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import re
 
+from pykbroker.base.text.words import parse_list, strip_quotes
 from pykbroker.config.listener_settings import ListenerSettings
 from pykbroker.config.listeners import broker_listeners
 from pykbroker.config.loading import LoadedSettings
@@ -22,7 +23,6 @@ from pykbroker.config.sasl_variables import (
 )
 from pykbroker.containers.service import Service
 from pykbroker.errors import ConfigError
-from pykbroker.text.words import parse_list, strip_quotes
 
 USER_VARIABLES = [name + suffix for name in (USERS, LEGACY_NAMES[USERS]) for suffix in ("", "_FILE")]
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from pykbroker.base.machine.localhost import LOCALHOST
 from pykbroker.containers.images.family import Role
 from pykbroker.containers.images.recognition import role_of
 from pykbroker.containers.planning.cluster_spec import describe_cluster
@@ -40,7 +41,6 @@ from pykbroker.containers.spec import (
     errors_of_service,
 )
 from pykbroker.errors import StartError
-from pykbroker.machine.localhost import LOCALHOST
 
 
 class Plan:

@@ -7,6 +7,7 @@ import secrets
 from collections.abc import Iterator, Sequence
 from typing import Any
 
+from pykbroker.base.text.words import parse_list
 from pykbroker.config.authorizer import SUPPORTED_CLASSES
 from pykbroker.config.jaas import PLAIN_MODULE, SCRAM_MODULE
 from pykbroker.config.loading import load
@@ -18,7 +19,6 @@ from pykbroker.containers.service import Service
 from pykbroker.containers.spec import ScramCredential
 from pykbroker.containers.yaml_tree import as_list, checking_syntax, parse_yaml
 from pykbroker.errors import ConfigError
-from pykbroker.text.words import parse_list
 
 NODE_FILE, BOOTSTRAP_FILE = "/etc/redpanda/redpanda.yaml", "/etc/redpanda/.bootstrap.yaml"
 KAFKA_PORT, RPC_PORT, ADMIN_PORT, PROXY_PORT = 9092, 33145, 9644, 8082

@@ -6,11 +6,11 @@ import ssl
 from collections.abc import Mapping
 from typing import Any, NamedTuple
 
+from pykbroker.base.tls.resumption import check_resumed_sessions
+from pykbroker.base.web.web_server import ServerTls
 from pykbroker.containers.service import Service
 from pykbroker.containers.yaml_tree import as_list
 from pykbroker.errors import ConfigError
-from pykbroker.tls.resumption import check_resumed_sessions
-from pykbroker.web.web_server import ServerTls
 
 TLS_KEYS = {"name", "enabled", "cert_file", "key_file", "truststore_file", "require_client_auth"}
 UNNAMED = "PLAINTEXT"

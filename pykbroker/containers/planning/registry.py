@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Sequence
 
+from pykbroker.base.program_log import get_logger
 from pykbroker.config.listeners import PROTOCOLS, broker_listeners
 from pykbroker.containers.images.releases import registry_release
 from pykbroker.containers.planning.clusters import (
@@ -20,7 +21,6 @@ from pykbroker.containers.planning.redpanda import INTERNAL_JAAS, INTERNAL_LISTE
 from pykbroker.containers.planning.start_command import StartCommand
 from pykbroker.containers.service import Service
 from pykbroker.containers.spec import RegistrySpec
-from pykbroker.program_log import get_logger
 from pykbroker.registry.settings import CommandLine, RegistrySettings, read_settings
 
 logger = get_logger("pykbroker.containers")

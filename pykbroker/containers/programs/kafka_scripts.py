@@ -17,6 +17,7 @@ from queue import Empty, Queue
 from tempfile import TemporaryDirectory
 from typing import IO, TYPE_CHECKING
 
+from pykbroker.base.processes.interpreter import python_command
 from pykbroker.client.setting_names import canonical_name
 from pykbroker.config.properties import parse_properties
 from pykbroker.containers.programs.endpoints import Endpoint, find_endpoint
@@ -33,7 +34,6 @@ from pykbroker.containers.shell.system import (
     require_known,
 )
 from pykbroker.containers.spec import HOST
-from pykbroker.processes.interpreter import python_command
 
 if TYPE_CHECKING:
     from pykbroker.containers.programs.container import ContainerSystem

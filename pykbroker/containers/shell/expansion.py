@@ -9,6 +9,7 @@ import re
 from collections.abc import Callable, Iterable, Iterator
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from pykbroker.base.text.variables import MAX_VALUE
 from pykbroker.containers.shell.syntax import Arithmetic, Parameter, Substitution, Text, Word, literal
 from pykbroker.containers.shell.system import (
     UNKNOWN,
@@ -21,7 +22,6 @@ from pykbroker.containers.shell.system import (
     require_known,
 )
 from pykbroker.containers.shell.variables import DEFAULT_IFS
-from pykbroker.text.variables import MAX_VALUE
 
 if TYPE_CHECKING:
     from pykbroker.containers.shell.interpreter import Shell

@@ -6,8 +6,8 @@ import re
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
+from pykbroker.base.text.variables import MAX_VALUE
 from pykbroker.containers.shell.system import Abort, Unsupported
-from pykbroker.text.variables import MAX_VALUE
 
 DEFAULT_IFS = " \t\n"
 DEFAULT_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"  # Docker's

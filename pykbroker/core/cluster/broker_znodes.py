@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
+from pykbroker.base.machine.files import printable_path
+from pykbroker.base.partition_ids import TopicPartition
 from pykbroker.core.cluster.image import BrokerImage, Endpoint
 from pykbroker.core.cluster.stored_json import (
     MAX_ZXID,
@@ -15,8 +17,6 @@ from pykbroker.core.cluster.stored_json import (
     quote,
 )
 from pykbroker.core.cluster.znodes import broker_path
-from pykbroker.machine.files import printable_path
-from pykbroker.partition_ids import TopicPartition
 
 FIRST_INCARNATION = 1  # The broker has never lost a record (log/directories/log_incarnation.py).
 MAX_DAMAGE_BYTES = 500_000  # ZooKeeper limits a znode to 1 MiB.

@@ -15,10 +15,10 @@ from collections.abc import Iterable, Mapping
 from types import MappingProxyType
 from typing import Any, NamedTuple
 
+from pykbroker.base.partition_ids import TopicPartition
 from pykbroker.core.cluster.entity_configs import EntityConfigs
 from pykbroker.core.cluster.topics import has_collision_chars, unify_collision_chars
 from pykbroker.core.cluster.versioned_dict import VersionedDict, changed_keys
-from pykbroker.partition_ids import TopicPartition
 
 NO_LEADER = -1
 NO_CONTROLLER = -1

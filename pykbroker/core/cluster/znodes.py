@@ -13,6 +13,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from typing import NamedTuple
 
+from pykbroker.base.uuids import format_uuid, parse_uuid
 from pykbroker.core.cluster.image import EMPTY_MAP, NO_LEADER, DeletedTopic, PartitionImage
 from pykbroker.core.cluster.stored_json import MalformedZnode as MalformedZnode
 from pykbroker.core.cluster.stored_json import (
@@ -26,7 +27,6 @@ from pykbroker.core.cluster.stored_json import (
     parse_string,
     quote,
 )
-from pykbroker.uuids import format_uuid, parse_uuid
 
 BROKER_IDS = "/brokers/ids"
 BROKER_TOPICS = "/brokers/topics"

@@ -6,6 +6,7 @@ TransactionStateManager.transactionTopicConfigs, ShareCoordinator.shareGroupStat
 
 from __future__ import annotations
 
+from pykbroker.base.partition_ids import TopicPartition
 from pykbroker.config.broker import BrokerConfig
 from pykbroker.core.cluster.cordoned import racks_for_new_partitions
 from pykbroker.core.cluster.image import NO_LEADER, ClusterImage, TopicImage
@@ -13,7 +14,6 @@ from pykbroker.core.cluster.topics import OFFSETS_TOPIC, SHARE_GROUP_STATE_TOPIC
 from pykbroker.core.controller.assignment import Replicas, assign_replicas
 from pykbroker.core.controller.eligible_leaders import MIN_ISR
 from pykbroker.core.controller.topic_creation_rules import NewTopic
-from pykbroker.partition_ids import TopicPartition
 
 KAFKA_DEFAULT_REPLICAS = 3
 REPLICATION_SETTINGS = {

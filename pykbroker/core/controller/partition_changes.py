@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterable, Mapping
 from operator import is_not
 
+from pykbroker.base.partition_ids import TopicPartition
 from pykbroker.core.cluster.image import NO_BROKERS, NO_LEADER, ClusterImage, PartitionImage, TopicImage
 from pykbroker.core.controller.leader_election import (
     Incarnations,
@@ -19,7 +20,6 @@ from pykbroker.core.controller.leader_election import (
     without_eligible,
 )
 from pykbroker.errors import ApiError
-from pykbroker.partition_ids import TopicPartition
 from wire.errors import ErrorCode
 
 ChangedPartitions = dict[str, list[PartitionImage]]

@@ -12,10 +12,10 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from typing import NamedTuple, Protocol, get_args
 
+from pykbroker.base.partition_ids import NO_TOPIC_ID
 from pykbroker.core.cluster.image import EMPTY_MAP, TopicImage
 from pykbroker.core.coordinator_machine import Producer
 from pykbroker.core.groups.group_types import CLASSIC
-from pykbroker.partition_ids import NO_TOPIC_ID
 from wire.errors import ErrorCode
 
 NO_GENERATION = -1

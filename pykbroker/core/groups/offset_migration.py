@@ -9,10 +9,10 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 
+from pykbroker.base.partition_ids import NO_TOPIC_ID
 from pykbroker.core.cluster.image import TopicImage
 from pykbroker.core.groups.offsets import Offsets
 from pykbroker.core.groups.records import OffsetRecord
-from pykbroker.partition_ids import NO_TOPIC_ID
 
 
 class OffsetMigration:

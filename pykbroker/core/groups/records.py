@@ -17,13 +17,13 @@ from functools import lru_cache
 from struct import Struct
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from pykbroker.base.partition_ids import NO_TOPIC_ID
 from pykbroker.core.cluster.image import TopicImage
 from pykbroker.core.groups.consumer import records as consumer
 from pykbroker.core.groups.group_types import CLASSIC, CONSUMER, SHARE, STREAMS
 from pykbroker.core.groups.share import records as share
 from pykbroker.core.groups.streams import records as streams
 from pykbroker.core.version_prefix import INT16, read_prefix
-from pykbroker.partition_ids import NO_TOPIC_ID
 from wire.stored.group_metadata import GroupMetadataKey, GroupMetadataValue, MemberMetadata
 from wire.stored.offset_commit import OffsetCommitKey, OffsetCommitValue
 

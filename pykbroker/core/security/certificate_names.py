@@ -13,9 +13,9 @@ import re
 from collections.abc import Callable
 from functools import lru_cache, partial
 
-from pykbroker.text.bounded_match import BoundedPattern, Captures
-from pykbroker.text.java_patterns import JavaPattern, parse
-from pykbroker.tls.der import decode_oid, elements
+from pykbroker.base.text.bounded_match import BoundedPattern, Captures
+from pykbroker.base.text.java_patterns import JavaPattern, parse
+from pykbroker.base.tls.der import decode_oid, elements
 
 ATTRIBUTE_NAMES = {
     "2.5.4.3": "CN",

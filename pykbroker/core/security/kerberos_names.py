@@ -16,9 +16,9 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Sequence
 
+from pykbroker.base.text.bounded_match import BoundedPattern
+from pykbroker.base.text.java_patterns import parse
 from pykbroker.core.security.certificate_names import REFERENCE, fill_replacement, parse_replacement
-from pykbroker.text.bounded_match import BoundedPattern
-from pykbroker.text.java_patterns import parse
 
 PRINCIPAL = re.compile(r"([^/@\\]+)(?:/([^/@\\]+))?@([^/@\\]+)")
 RULE = re.compile(

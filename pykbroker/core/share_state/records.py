@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import NamedTuple
 
+from pykbroker.base.uuids import format_uuid
 from pykbroker.core.version_prefix import INT16, read_prefix
-from pykbroker.uuids import format_uuid
 from wire.schema import Message
 from wire.stored.share_state import ShareSnapshotKey, ShareSnapshotValue, ShareUpdateKey, ShareUpdateValue
 from wire.stored.share_state import StateBatch as StoredBatch

@@ -10,8 +10,8 @@ from collections import Counter
 from collections.abc import Collection, Iterable
 from typing import NamedTuple
 
+from pykbroker.base.partition_ids import TopicIdPartition
 from pykbroker.errors import ApiError
-from pykbroker.partition_ids import TopicIdPartition
 from wire.errors import ErrorCode
 
 INITIAL_EPOCH = 0

@@ -9,10 +9,10 @@ from collections.abc import Iterable, Mapping
 from typing import NamedTuple, cast
 from zlib import crc32
 
+from pykbroker.base.program_log import get_logger
+from pykbroker.base.text import java_patterns
+from pykbroker.base.text.bounded_match import BoundedPattern, MatchLimitError
 from pykbroker.config.client_metrics import CLIENT_METRICS, parse_match
-from pykbroker.program_log import get_logger
-from pykbroker.text import java_patterns
-from pykbroker.text.bounded_match import BoundedPattern, MatchLimitError
 
 logger = get_logger(__name__)
 

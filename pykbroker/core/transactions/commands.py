@@ -7,9 +7,9 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
+from pykbroker.base.partition_ids import TopicPartition
 from pykbroker.core.coordinator_machine import Expire, ImageChanged, Producer
 from pykbroker.core.transactions.records import Transaction
-from pykbroker.partition_ids import TopicPartition
 from wire.errors import ErrorCode
 
 NO_PRODUCER = Producer(-1, -1)

@@ -13,11 +13,11 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
+from pykbroker.base.partition_ids import TopicPartition
 from pykbroker.core.coordinator_machine import Producer
 from pykbroker.core.transactions.commands import EndTransaction, ProducerResult
 from pykbroker.core.transactions.records import NO_ID, Transaction
 from pykbroker.core.transactions.states import DECIDED, IDLE, TxnState
-from pykbroker.partition_ids import TopicPartition
 from wire.errors import ErrorCode
 from wire.records.markers import EndMarker
 

@@ -12,10 +12,10 @@ from collections.abc import Iterable
 from functools import lru_cache
 from typing import NamedTuple
 
+from pykbroker.base.partition_ids import TopicPartition
 from pykbroker.core.coordinator_machine import Producer
 from pykbroker.core.transactions.states import STATE_BY_NUMBER, TxnState
 from pykbroker.core.version_prefix import INT16, read_prefix
-from pykbroker.partition_ids import TopicPartition
 from wire.errors import WireError
 from wire.stored.transaction_log import PartitionsSchema, TransactionLogKey, TransactionLogValue
 

@@ -15,7 +15,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from itertools import count
 
-from pykbroker.machine.files import Buffer, Files
+from pykbroker.base.machine.files import Buffer, Files
 from wire.records.batch import PREFIX_SIZE, BatchHeader
 
 LARGE_BATCH_BYTES = 8 * 1024 * 1024

@@ -9,8 +9,8 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from pykbroker.base.machine.files import Buffer
 from pykbroker.errors import ApiError, DecompressionLimitError
-from pykbroker.machine.files import Buffer
 from wire.errors import ErrorCode
 from wire.records.batch import CorruptBatch, InvalidRecord, iterate_batches
 from wire.records.compression import DEFAULT_LIMIT, TooLarge

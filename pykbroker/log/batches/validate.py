@@ -31,10 +31,10 @@ from enum import Enum, auto
 from itertools import chain, starmap
 from typing import NoReturn
 
+from pykbroker.base.machine.files import Buffer
 from pykbroker.config.topic_settings import NEVER, TopicSettings
 from pykbroker.errors import ApiError, DecompressionLimitError, RecordValidationError
 from pykbroker.log.batches.old_message_formats import convert_up
-from pykbroker.machine.files import Buffer
 from wire.errors import ErrorCode
 from wire.records import batch as batches
 from wire.records.batch import (

@@ -22,6 +22,7 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from typing import NamedTuple
 
+from pykbroker.base.machine.files import Files
 from pykbroker.log.compaction.decisions import (
     BatchFilter,
     OffsetMap,
@@ -47,7 +48,6 @@ from pykbroker.log.segments.segment import (
 )
 from pykbroker.log.segments.segment_swap import CleanedSegment
 from pykbroker.log.state.producers import CorruptSnapshot, ProducerStateManager
-from pykbroker.machine.files import Files
 from wire.records.batch import (
     CONTROL_BIT,
     TRANSACTIONAL_BIT,

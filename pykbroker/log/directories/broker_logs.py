@@ -20,6 +20,9 @@ from collections import deque
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 
+from pykbroker.base.machine.files import Files, move_directory
+from pykbroker.base.partition_ids import TopicPartition
+from pykbroker.base.program_log import get_logger
 from pykbroker.config.topic_settings import TopicSettings
 from pykbroker.log.checkpoints import (
     PARTITION_METADATA,
@@ -36,9 +39,6 @@ from pykbroker.log.recovery.loader import RecoveryNeeded
 from pykbroker.log.segments.file_pool import FilePool
 from pykbroker.log.segments.segment import INDEX_SUFFIX, LOG_SUFFIX, TIME_INDEX_SUFFIX, offset_name
 from pykbroker.log.state.epochs import EPOCH_FILE
-from pykbroker.machine.files import Files, move_directory
-from pykbroker.partition_ids import TopicPartition
-from pykbroker.program_log import get_logger
 
 logger = get_logger("pykbroker.log.broker_logs")  # Operators set its level by this name.
 

@@ -9,13 +9,13 @@ from __future__ import annotations
 from collections.abc import Container, Mapping
 from typing import NamedTuple
 
+from pykbroker.base.machine.files import Files
+from pykbroker.base.partition_ids import TopicPartition
 from pykbroker.log.directories.log_dir import LogDir, log_path
 from pykbroker.log.directories.log_manager import LogManager
 from pykbroker.log.directories.move_copy import LogMove
 from pykbroker.log.log import Log
 from pykbroker.log.segments.segment import LOG_SUFFIX
-from pykbroker.machine.files import Files
-from pykbroker.partition_ids import TopicPartition
 
 
 class LogDirSnapshot(NamedTuple):

@@ -12,13 +12,13 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 
+from pykbroker.base.machine.files import OUT_OF_DESCRIPTORS, FileLock, Files
+from pykbroker.base.partition_ids import TopicPartition
 from pykbroker.config.properties import parse_properties
 from pykbroker.errors import ExitCode, StartError
 from pykbroker.log.checkpoints import META_PROPERTIES
 from pykbroker.log.directories.offset_checkpoints import Checkpoints
 from pykbroker.log.log import Log
-from pykbroker.machine.files import OUT_OF_DESCRIPTORS, FileLock, Files
-from pykbroker.partition_ids import TopicPartition
 
 LOCK = ".lock"
 

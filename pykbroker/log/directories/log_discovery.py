@@ -13,13 +13,13 @@ from collections.abc import Iterable, Iterator, Mapping
 from hashlib import sha256
 from typing import NamedTuple
 
+from pykbroker.base.machine.files import File, Files
+from pykbroker.base.partition_ids import TopicPartition
 from pykbroker.log.checkpoints import CLEANED_UPTO, read_offsets, read_topic_id
 from pykbroker.log.directories.log_names import STRAY, parse_log_name
 from pykbroker.log.segments.index import OffsetIndex
 from pykbroker.log.segments.segment import INDEX_SUFFIX, LOG_SUFFIX
 from pykbroker.log.state.epochs import LeaderEpochCache
-from pykbroker.machine.files import File, Files
-from pykbroker.partition_ids import TopicPartition
 from wire.records.batch import HEADER_SIZE, MAGIC_V2, BatchHeader, read_header
 
 STRAY_NAME = re.compile(r"(.+)\.[0-9a-f]{32}" + STRAY)

@@ -34,13 +34,13 @@ from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from typing import NamedTuple
 
+from pykbroker.base.machine.files import Files
+from pykbroker.base.partition_ids import TopicPartition
 from pykbroker.config.properties import parse_properties
 from pykbroker.log.checkpoints import RECOVERY_POINTS, read_offsets
 from pykbroker.log.directories.log_dir import LogDir, start_errors
 from pykbroker.log.directories.log_names import FUTURE, parse_log_name
 from pykbroker.log.segments.segment import LOG_SUFFIX
-from pykbroker.machine.files import Files
-from pykbroker.partition_ids import TopicPartition
 
 RUN_FILE = "pykbroker.run"
 DIRECTORIES_KEY = "directories"

@@ -33,6 +33,9 @@ import os
 import os.path
 from collections.abc import Container, Iterable, Iterator, Sequence
 
+from pykbroker.base.machine.files import Files
+from pykbroker.base.partition_ids import TopicPartition
+from pykbroker.base.program_log import get_logger
 from pykbroker.errors import ExitCode, StartError
 from pykbroker.log.checkpoints import (
     CLEAN_SHUTDOWN,
@@ -58,9 +61,6 @@ from pykbroker.log.directories.offset_checkpoints import CheckpointJob, OffsetCh
 from pykbroker.log.flushing.flush import RunAll, run_sequentially
 from pykbroker.log.log import Log
 from pykbroker.log.segments.file_pool import FilePool
-from pykbroker.machine.files import Files
-from pykbroker.partition_ids import TopicPartition
-from pykbroker.program_log import get_logger
 
 logger = get_logger("pykbroker.log.log_manager")  # Operators set its level by this name.
 

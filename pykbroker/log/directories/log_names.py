@@ -13,7 +13,7 @@ from __future__ import annotations
 
 import re
 
-from pykbroker.partition_ids import TopicPartition
+from pykbroker.base.partition_ids import TopicPartition
 
 DELETE = "-delete"
 STRAY = "-stray"

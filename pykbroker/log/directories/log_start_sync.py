@@ -8,9 +8,9 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from pykbroker.base.machine.files import Files
 from pykbroker.log.directories.log_dir import LogDir
 from pykbroker.log.directories.offset_checkpoints import CheckpointJob
-from pykbroker.machine.files import Files
 
 
 class LogStartSync:

@@ -21,7 +21,7 @@ from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 from zlib import crc32
 
-from pykbroker.machine.files import Files
+from pykbroker.base.machine.files import Files
 
 FILE_NAME = "pykbroker.znodes"
 VERSION = "1"

@@ -21,6 +21,9 @@ import re
 from collections.abc import Callable
 from contextlib import ExitStack
 
+from pykbroker.base.machine.files import move_directory, wait_for_busy_files
+from pykbroker.base.partition_ids import TopicPartition
+from pykbroker.base.program_log import get_logger
 from pykbroker.log.checkpoints import read_topic_id
 from pykbroker.log.directories.log_dir import LogDir, log_path, start_errors
 from pykbroker.log.directories.log_manager import LogManager
@@ -28,9 +31,6 @@ from pykbroker.log.directories.log_names import DELETE, FUTURE, NAME_MAX, STRAY,
 from pykbroker.log.directories.move_copy import LogMove
 from pykbroker.log.log import Log
 from pykbroker.log.segments.quarantine import Quarantine, list_quarantine
-from pykbroker.machine.files import move_directory, wait_for_busy_files
-from pykbroker.partition_ids import TopicPartition
-from pykbroker.program_log import get_logger
 
 logger = get_logger("pykbroker.log.move_switch")  # Operators set its level by this name.
 

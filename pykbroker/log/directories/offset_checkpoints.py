@@ -18,6 +18,8 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 
+from pykbroker.base.machine.files import Files
+from pykbroker.base.partition_ids import TopicPartition
 from pykbroker.log.checkpoints import (
     CLEANED_UPTO,
     HIGH_WATERMARKS,
@@ -26,8 +28,6 @@ from pykbroker.log.checkpoints import (
     format_offsets,
     read_offsets,
 )
-from pykbroker.machine.files import Files
-from pykbroker.partition_ids import TopicPartition
 
 NEW_SUFFIX = ".new"
 

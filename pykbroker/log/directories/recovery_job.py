@@ -12,13 +12,13 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from typing import NamedTuple
 
+from pykbroker.base.machine.files import Files
+from pykbroker.base.partition_ids import TopicPartition
 from pykbroker.config.topic_settings import TopicSettings
 from pykbroker.errors import StartError
 from pykbroker.log.directories.log_dir import LogDir, log_path
 from pykbroker.log.log import CHECKPOINT_SNAPSHOT_BYTES, Log
 from pykbroker.log.segments.file_pool import FilePool
-from pykbroker.machine.files import Files
-from pykbroker.partition_ids import TopicPartition
 
 MAX_OPEN_FILES = 16
 

@@ -23,11 +23,11 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from typing import Any
 
+from pykbroker.base.machine import volume_sync
+from pykbroker.base.machine.files import File, Files, write_to_disk_cache
 from pykbroker.log.fencing import LogToken
 from pykbroker.log.segments.file_pool import FileHandle, FilePool
 from pykbroker.log.segments.index import TransactionIndex
-from pykbroker.machine import volume_sync
-from pykbroker.machine.files import File, Files, write_to_disk_cache
 
 MANY_JOBS = 128  # From this many logs on, syncing them together is worth a further system call for each file.
 

@@ -16,8 +16,8 @@ from bisect import bisect_right, insort
 from collections.abc import Iterable
 from contextlib import suppress
 
+from pykbroker.base.machine.files import Files
 from pykbroker.log.segments.segment import offset_name
-from pykbroker.machine.files import Files
 
 END_SUFFIX = ".end"
 

@@ -13,7 +13,7 @@ from __future__ import annotations
 from collections.abc import Collection
 from contextlib import suppress
 
-from pykbroker.machine.files import Files
+from pykbroker.base.machine.files import Files
 
 TRUNCATION_FILE = "pykbroker.truncated"
 

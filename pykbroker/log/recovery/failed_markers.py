@@ -8,9 +8,9 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from pykbroker.base.machine.files import Files
 from pykbroker.log.segments.batch_scan import SCAN_CHUNK_BYTES
 from pykbroker.log.segments.segment import LogSegment
-from pykbroker.machine.files import Files
 
 
 def remove_failed_markers(files: Files, segment: LogSegment, markers: Sequence[tuple[int, int]]) -> int:

@@ -12,6 +12,7 @@ from collections.abc import Callable
 from contextlib import closing, suppress
 from dataclasses import dataclass, field
 
+from pykbroker.base.program_log import get_logger
 from pykbroker.log.fencing import LogFiles
 from pykbroker.log.flushing.segment_ends import END_SUFFIX, SegmentEnds
 from pykbroker.log.flushing.truncation_marker import TruncationMarker
@@ -36,7 +37,6 @@ from pykbroker.log.state.damage_marker import DamageMarker
 from pykbroker.log.state.epochs import LeaderEpochCache
 from pykbroker.log.state.producers import SNAPSHOT_SUFFIX, ProducerStateManager
 from pykbroker.log.state.snapshots import ProducerSnapshots
-from pykbroker.program_log import get_logger
 
 logger = get_logger("pykbroker.log.loader")  # Operators set its level by this name.
 

@@ -22,6 +22,7 @@ from collections.abc import Callable
 from contextlib import closing, suppress
 from itertools import pairwise
 
+from pykbroker.base.program_log import get_logger
 from pykbroker.log.flushing.flush_state import first_unflushed
 from pykbroker.log.recovery.failed_markers import remove_failed_markers
 from pykbroker.log.recovery.loaded_log import LoadedLog
@@ -35,7 +36,6 @@ from pykbroker.log.recovery.segment_reader import Damage, SegmentReader, is_fail
 from pykbroker.log.segments.batch_scan import end_of_batches
 from pykbroker.log.segments.quarantine import Quarantine, is_all_zeros
 from pykbroker.log.segments.segment import LOG_SUFFIX, LogSegment, offset_name
-from pykbroker.program_log import get_logger
 
 logger = get_logger("pykbroker.log.recovery")  # Operators set its level by this name.
 

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Sequence
 from typing import NamedTuple
 
+from pykbroker.base.machine.files import File
 from pykbroker.log.segments.batch_scan import SCAN_CHUNK_BYTES, find_batch, header_at, scan_batches
 from pykbroker.log.segments.index import MAX_RELATIVE_OFFSET
 from pykbroker.log.segments.segment import LogSegment
-from pykbroker.machine.files import File
 from wire.records.batch import CODEC_MASK, BatchHeader
 
 

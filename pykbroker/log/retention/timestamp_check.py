@@ -14,9 +14,9 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from pykbroker.base.machine.files import Files
 from pykbroker.log.segments.batch_scan import scan_batches
 from pykbroker.log.segments.segment import LogSegment
-from pykbroker.machine.files import Files
 from wire.records.batch import DELETE_HORIZON_BIT, BatchHeader
 
 PACE_BYTES = 1024 * 1024  # bytes read between calls of `pause`

@@ -5,8 +5,8 @@ from __future__ import annotations
 import zlib
 from collections.abc import Callable, Iterator
 
+from pykbroker.base.machine.files import File
 from pykbroker.errors import StartError
-from pykbroker.machine.files import File
 from wire.records import batch as batches
 from wire.records.batch import (
     ATTRIBUTES_OFFSET,

@@ -8,11 +8,11 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from pykbroker.base.machine import page_cache
+from pykbroker.base.machine.files import Files
 from pykbroker.log.segments.file_pool import FilePool
 from pykbroker.log.segments.log_segments import LogSegments
 from pykbroker.log.segments.segment import HEADER_SCAN_BYTES, LogSegment
-from pykbroker.machine import page_cache
-from pykbroker.machine.files import Files
 
 TAIL_BYTES = (
     1024 * 1024

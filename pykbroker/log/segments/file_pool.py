@@ -14,7 +14,7 @@ import errno
 from collections import OrderedDict
 from typing import Protocol
 
-from pykbroker.machine.files import File, Files
+from pykbroker.base.machine.files import File, Files
 
 DEFAULT_LIMIT = 512
 FILES_PER_FLUSH = 6  # typically

@@ -31,7 +31,7 @@ from operator import le, lt
 from struct import Struct
 from typing import NamedTuple
 
-from pykbroker.machine.files import Files
+from pykbroker.base.machine.files import Files
 from wire.records.batch import Buffer
 
 OFFSET_ENTRY_SIZE = 8

@@ -19,9 +19,9 @@ from contextlib import closing, suppress
 from itertools import count
 from typing import NamedTuple
 
+from pykbroker.base.machine.files import File, Files
+from pykbroker.base.program_log import get_logger
 from pykbroker.log.segments.segment import LOG_SUFFIX, LogSegment, offset_name
-from pykbroker.machine.files import File, Files
-from pykbroker.program_log import get_logger
 
 QUARANTINE_SUFFIX = ".cut"
 NAME_WITH_END = re.compile(r"\d{20}-(\d{20})\.log(-\d+)?\.cut")

@@ -16,6 +16,7 @@ from itertools import takewhile
 from struct import Struct
 from typing import NamedTuple, TypeVar
 
+from pykbroker.base.machine.files import Buffer, Files
 from pykbroker.config.topic_settings import TopicSettings
 from pykbroker.log.segments.batch_scan import find_batch, header_at
 from pykbroker.log.segments.file_pool import FileHandle, FilePool
@@ -29,7 +30,6 @@ from pykbroker.log.segments.index import (
     TransactionIndex,
     write_tail,
 )
-from pykbroker.machine.files import Buffer, Files
 from wire.records.batch import HEADER_SIZE, LOG_OVERHEAD, MAGIC_OFFSET, MAGIC_V2
 
 LOG_SUFFIX = ".log"

@@ -11,6 +11,7 @@ from __future__ import annotations
 
 from contextlib import closing, suppress
 
+from pykbroker.base.machine.files import TEMP_SUFFIX, Files
 from pykbroker.log.fencing import LogToken
 from pykbroker.log.segments.index import TransactionIndex
 from pykbroker.log.segments.quarantine import copy_range
@@ -22,7 +23,6 @@ from pykbroker.log.segments.segment import (
     LogSegment,
     offset_name,
 )
-from pykbroker.machine.files import TEMP_SUFFIX, Files
 
 
 class SegmentShrink:

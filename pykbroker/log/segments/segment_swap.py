@@ -21,6 +21,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import NamedTuple
 
+from pykbroker.base.machine.files import TEMP_SUFFIX, Files
 from pykbroker.log.segments.segment import (
     INDEX_SUFFIX,
     LOG_SUFFIX,
@@ -29,7 +30,6 @@ from pykbroker.log.segments.segment import (
     TXN_INDEX_SUFFIX,
     LogSegment,
 )
-from pykbroker.machine.files import TEMP_SUFFIX, Files
 
 CLEANED_SUFFIX = ".cleaned"
 SWAP_SUFFIX = ".swap"

@@ -10,7 +10,7 @@ import re
 from collections.abc import Iterable
 from contextlib import suppress
 
-from pykbroker.machine.files import Files
+from pykbroker.base.machine.files import Files
 
 MARKER_NAME = re.compile(r"pykbroker\.damaged-(\d{1,19})-(\d{1,19})")
 NEW_MARKERS_FILE = "pykbroker.new-markers"  # in a log directory (verification/marking.py)

@@ -19,8 +19,8 @@ from bisect import bisect_left, bisect_right
 from collections.abc import Mapping
 from typing import NamedTuple
 
+from pykbroker.base.machine.files import Files
 from pykbroker.log.checkpoints import format_checkpoint, parse_checkpoint
-from pykbroker.machine.files import Files
 
 EPOCH_FILE = "leader-epoch-checkpoint"
 NO_EPOCH = -1

@@ -12,10 +12,10 @@ from collections import deque
 from collections.abc import Sequence
 from contextlib import suppress
 
+from pykbroker.base.machine.files import Files
 from pykbroker.log.segments.index import OFFSET_ENTRY_SIZE, OffsetIndex
 from pykbroker.log.segments.segment import INDEX_SUFFIX, BatchPosition, CorruptSegmentError, LogSegment
 from pykbroker.log.state.producers import ProducerStateManager
-from pykbroker.machine.files import Files
 from wire.records.batch import HEADER_SIZE, BatchHeader, read_header
 
 MAX_BATCHES = 50

@@ -26,9 +26,9 @@ from collections.abc import Iterable
 from struct import Struct
 from typing import NamedTuple
 
+from pykbroker.base.machine.files import Buffer
 from pykbroker.errors import ApiError
 from pykbroker.log.segments.index import AbortedTransaction
-from pykbroker.machine.files import Buffer
 from wire.errors import ErrorCode
 from wire.records import batch as batches
 from wire.records.batch import (

@@ -13,10 +13,10 @@ from __future__ import annotations
 from bisect import bisect_right, insort
 from collections.abc import Callable, Collection, Iterable, Sequence
 
+from pykbroker.base.machine.files import Files
 from pykbroker.log.segments.segment import LogSegment, offset_name
 from pykbroker.log.state.last_batches import restore_last_batches
 from pykbroker.log.state.producers import SNAPSHOT_SUFFIX, CorruptSnapshot, ProducerStateManager
-from pykbroker.machine.files import Files
 
 
 class ProducerSnapshots:

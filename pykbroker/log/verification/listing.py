@@ -6,6 +6,8 @@ import os
 import re
 from collections import defaultdict
 
+from pykbroker.base.machine.files import Files
+from pykbroker.base.partition_ids import TopicPartition
 from pykbroker.log import checkpoints
 from pykbroker.log.directories.log_names import parse_log_name
 from pykbroker.log.flushing.segment_ends import END_SUFFIX, SegmentEnds
@@ -14,8 +16,6 @@ from pykbroker.log.segments.segment import LOG_SUFFIX
 from pykbroker.log.segments.segment_swap import CLEANED_SUFFIX, SWAP_SUFFIX
 from pykbroker.log.state.damage_marker import DamageMarker
 from pykbroker.log.state.producers import SNAPSHOT_SUFFIX
-from pykbroker.machine.files import Files
-from pykbroker.partition_ids import TopicPartition
 
 OFFSET_FILE = re.compile(r"([0-9]{20})(\..+)")
 

@@ -12,11 +12,11 @@ from __future__ import annotations
 import errno
 import os
 
+from pykbroker.base.machine.files import Files
 from pykbroker.log.checkpoints import META_PROPERTIES
 from pykbroker.log.directories.log_names import parse_log_name
 from pykbroker.log.state.damage_marker import NEW_MARKERS_FILE, marker_name
 from pykbroker.log.verification.verifier import LogReport
-from pykbroker.machine.files import Files
 
 
 def mark_log(files: Files, report: LogReport) -> bool:

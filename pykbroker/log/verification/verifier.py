@@ -17,12 +17,12 @@ from bisect import bisect_right
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 
+from pykbroker.base.machine.files import Files
 from pykbroker.errors import StartError
 from pykbroker.log.segments.segment import LOG_SUFFIX, offset_name
 from pykbroker.log.verification.index_check import Transactions
 from pykbroker.log.verification.listing import DirectoryCheckpoints, LogListing
 from pykbroker.log.verification.segment_check import Finding, SegmentCheck
-from pykbroker.machine.files import Files
 
 MAX_READS = 6  # of one segment
 

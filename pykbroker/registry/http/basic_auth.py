@@ -10,12 +10,12 @@ from binascii import Error as Base64Error
 from hashlib import sha256
 from threading import Lock
 
+from pykbroker.base.machine.clock import SystemClock
+from pykbroker.base.web.web_server import HttpError
 from pykbroker.client.cluster import Cluster
 from pykbroker.client.errors import AuthenticationFailed, BrokerUnavailable
 from pykbroker.client.settings import JAAS, ClientSettings
 from pykbroker.errors import ConfigError, StartError
-from pykbroker.machine.clock import SystemClock
-from pykbroker.web.web_server import HttpError
 
 MECHANISMS = ("PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512")
 CACHE_TTL_MS = 60_000

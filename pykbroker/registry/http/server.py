@@ -15,9 +15,11 @@ from threading import Lock
 from typing import TYPE_CHECKING, Any, NamedTuple
 from urllib.parse import parse_qs, quote, unquote, urlsplit
 
-from pykbroker.machine import system
-from pykbroker.machine.clock import SystemClock
-from pykbroker.program_log import get_logger
+from pykbroker.base.machine import system
+from pykbroker.base.machine.clock import SystemClock
+from pykbroker.base.program_log import get_logger
+from pykbroker.base.web.lazy_port import LazyPort
+from pykbroker.base.web.web_server import HttpError, WebHandler, WebServer
 from pykbroker.registry.decisions.commands import Register
 from pykbroker.registry.decisions.registration import already_registered
 from pykbroker.registry.decisions.request_cache import request_cache
@@ -27,8 +29,6 @@ from pykbroker.registry.http.request import RestRequest, parse_body
 from pykbroker.registry.http.routes import WriteHandler, match_route
 from pykbroker.registry.names import DEFAULT_CONTEXT, parse_context
 from pykbroker.registry.store_writer import NotLeader
-from pykbroker.web.lazy_port import LazyPort
-from pykbroker.web.web_server import HttpError, WebHandler, WebServer
 
 if TYPE_CHECKING:
     from pykbroker.registry.components import Components, ServedRegistry

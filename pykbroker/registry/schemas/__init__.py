@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 
-from pykbroker.installation.install_commands import extra_install_command
+from pykbroker.base.installation.install_commands import extra_install_command
 from pykbroker.registry.schemas.avro.schema import AvroSchema
 from pykbroker.registry.schemas.schema import Incompatibility, InvalidSchema, Reference, Schema
 

@@ -12,9 +12,9 @@ import re
 from decimal import Decimal, InvalidOperation
 from typing import Any
 
+from pykbroker.base.text.json_text import describe_error
 from pykbroker.registry.fields import parse_json
 from pykbroker.registry.schemas.schema import InvalidSchema
-from pykbroker.text.json_text import describe_error
 
 Json = Any
 MAX_DEPTH = 200

@@ -14,9 +14,10 @@ from collections.abc import Callable, Mapping
 from importlib.util import find_spec
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from pykbroker.base.installation.install_commands import extra_install_command
+from pykbroker.base.program_log import get_logger
+from pykbroker.base.text.addresses import MAX_PORT
 from pykbroker.errors import ExitCode, StartError
-from pykbroker.installation.install_commands import extra_install_command
-from pykbroker.program_log import get_logger
 from pykbroker.registry.election import DEFAULT_GROUP_ID
 from pykbroker.registry.registry import Authenticator, ClusterAccess, HttpListener, Registry, RegistryOptions
 from pykbroker.registry.settings.authentication import METHOD, read_authenticator
@@ -26,7 +27,6 @@ from pykbroker.registry.settings.keys import check_unused
 from pykbroker.registry.settings.listeners import read_listeners
 from pykbroker.registry.settings.properties import Properties, variable_lines
 from pykbroker.registry.topic import SchemasTopic
-from pykbroker.text.addresses import MAX_PORT
 
 if TYPE_CHECKING:
     from pykbroker.client.settings import ClientSettings

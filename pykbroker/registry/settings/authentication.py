@@ -15,13 +15,13 @@ from hashlib import md5
 from hmac import compare_digest
 from typing import NamedTuple
 
+from pykbroker.base.text.files import read_text
+from pykbroker.base.web.web_server import HttpError
 from pykbroker.config.jaas import parse_jaas
 from pykbroker.config.properties import parse_properties
 from pykbroker.errors import ConfigError
 from pykbroker.registry.settings.jaas_file import OPTION, JaasFile
 from pykbroker.registry.settings.properties import Properties
-from pykbroker.text.files import read_text
-from pykbroker.web.web_server import HttpError
 
 METHOD, REALM, ROLES = "authentication.method", "authentication.realm", "authentication.roles"
 LOGIN_MODULE = ".PropertyFileLoginModule"  # its package depends on the Jetty version

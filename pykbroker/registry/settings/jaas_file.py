@@ -5,10 +5,10 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 
+from pykbroker.base.text.files import read_text
 from pykbroker.config.jaas import parse_sections
 from pykbroker.errors import ConfigError
 from pykbroker.registry.settings.properties import Properties
-from pykbroker.text.files import read_text
 
 OPTION = "java.security.auth.login.config"
 OPTION_PATTERN = re.compile(rf"""-D{re.escape(OPTION)}==?(?:file:)?("[^"]*"|'[^']*'|[^\s"']+)""")

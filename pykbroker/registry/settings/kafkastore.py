@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
+from pykbroker.base.text.addresses import format_address, parse_addresses
 from pykbroker.client.connection import make_connector
 from pykbroker.client.setting_names import CLIENT_SETTING_NAMES
 from pykbroker.client.settings import BOOTSTRAP_SERVERS, CERTIFICATE_VERIFICATION, JAAS, ClientSettings
@@ -14,7 +15,6 @@ from pykbroker.errors import ConfigError
 from pykbroker.registry.registry import ClusterAccess
 from pykbroker.registry.settings.jaas_file import JaasFile
 from pykbroker.registry.settings.properties import Properties
-from pykbroker.text.addresses import format_address, parse_addresses
 
 PREFIX = "kafkastore."
 PROTOCOL = "security.protocol"

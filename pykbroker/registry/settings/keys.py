@@ -10,8 +10,8 @@ import re
 from fnmatch import fnmatchcase
 from typing import TYPE_CHECKING
 
+from pykbroker.base.text.words import closest_name, parse_list
 from pykbroker.errors import ConfigError
-from pykbroker.text.words import closest_name, parse_list
 
 if TYPE_CHECKING:
     from pykbroker.registry.settings.properties import Properties

@@ -4,15 +4,15 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, NamedTuple
 
+from pykbroker.base.machine.files import DiskFiles
+from pykbroker.base.text.addresses import MAX_PORT, split_address
+from pykbroker.base.web.web_server import ServerTls
 from pykbroker.config.broker import BrokerConfig
 from pykbroker.config.listener_settings import ListenerSettings
 from pykbroker.credentials.tls_settings import client_context, read_key_store
-from pykbroker.machine.files import DiskFiles
 from pykbroker.registry.registry import HttpListener
 from pykbroker.registry.settings.properties import Properties
 from pykbroker.server.net.listener_tls import ListenerTls
-from pykbroker.text.addresses import MAX_PORT, split_address
-from pykbroker.web.web_server import ServerTls
 
 if TYPE_CHECKING:
     from ssl import SSLContext

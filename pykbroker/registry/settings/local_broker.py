@@ -12,6 +12,10 @@ from contextlib import suppress
 from functools import partial
 from socket import gethostname
 
+from pykbroker.base.machine.clock import SystemClock
+from pykbroker.base.processes.ready_notification import connect_address
+from pykbroker.base.text.addresses import parse_host_port
+from pykbroker.base.web.web_server import HttpError
 from pykbroker.client.connection import BrokerConnection, Connect, ConnectionOptions, make_connector
 from pykbroker.client.setting_names import CLIENT_SETTING_NAMES
 from pykbroker.client.settings import (
@@ -28,13 +32,9 @@ from pykbroker.config.listener_settings import ListenerSettings
 from pykbroker.config.listeners import ListenerAddress, advertised_listeners, broker_listeners
 from pykbroker.config.tables import BROKER
 from pykbroker.errors import ConfigError
-from pykbroker.machine.clock import SystemClock
-from pykbroker.processes.ready_notification import connect_address
 from pykbroker.registry.http.basic_auth import MECHANISMS, BrokerAuthenticator
 from pykbroker.registry.registry import Authenticator, ClusterAccess
 from pykbroker.registry.settings import CommandLine, RegistrySettings, read_settings
-from pykbroker.text.addresses import parse_host_port
-from pykbroker.web.web_server import HttpError
 
 OPTION = "--schema-registry"
 COMMAND_CONFIG = "PYKBROKER_COMMAND_CONFIG"

@@ -6,12 +6,12 @@ import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 
+from pykbroker.base.text.files import read_text
+from pykbroker.base.text.words import parse_bool, parse_list, strip_quotes
 from pykbroker.config import property_lines
 from pykbroker.config.config_providers import PROVIDERS, resolve_placeholders
 from pykbroker.config.properties import parse_properties_file
 from pykbroker.errors import ConfigError, ExitCode, StartError
-from pykbroker.text.files import read_text
-from pykbroker.text.words import parse_bool, parse_list, strip_quotes
 
 PREFIX = "SCHEMA_REGISTRY_"
 KUBERNETES_PREFIXES = ("SCHEMA_REGISTRY_SERVICE_", "SCHEMA_REGISTRY_PORT_")

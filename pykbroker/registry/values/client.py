@@ -16,9 +16,9 @@ from http import HTTPStatus
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
 from urllib.parse import SplitResult, quote, unquote, urlsplit
 
+from pykbroker.base.machine import system
+from pykbroker.base.machine.clock import SystemClock
 from pykbroker.errors import shorten
-from pykbroker.machine import system
-from pykbroker.machine.clock import SystemClock
 from pykbroker.registry.names import DEFAULT_CONTEXT
 from pykbroker.registry.schemas import InvalidSchema, Reference, Schema, parse
 from pykbroker.registry.values.write_rules import WriteRule, write_rules

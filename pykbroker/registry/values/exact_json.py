@@ -11,8 +11,8 @@ from decimal import Decimal
 from secrets import token_hex
 from typing import Any, NoReturn
 
+from pykbroker.base.text.json_text import describe_error
 from pykbroker.errors import shorten
-from pykbroker.text.json_text import describe_error
 
 Json = Any
 MAX_DEPTH = 400

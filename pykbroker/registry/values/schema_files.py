@@ -18,12 +18,12 @@ from pathlib import Path
 from typing import NamedTuple
 from urllib.parse import unquote, urljoin, urlsplit
 
+from pykbroker.base.text.files import read_text
 from pykbroker.errors import StartError
 from pykbroker.registry.schemas import InvalidSchema, java_json
 from pykbroker.registry.schemas.avro.types import PRIMITIVES, Name
 from pykbroker.registry.values.client import MAX_REFERENCE_DEPTH, Document, RegistryClient, schema_document
 from pykbroker.registry.values.exact_json import Json
-from pykbroker.text.files import read_text
 
 SCHEMA_TYPES = {".avsc": "AVRO", ".json": "JSON", ".proto": "PROTOBUF"}
 PROTO_TOKEN = re.compile(

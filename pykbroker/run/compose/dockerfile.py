@@ -13,6 +13,8 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
+from pykbroker.base.text.files import read_text
+from pykbroker.base.text.variables import MAX_VALUE, interpolate
 from pykbroker.containers.files import ContainerFiles
 from pykbroker.containers.images.families import family_of
 from pykbroker.containers.images.family import Family
@@ -21,8 +23,6 @@ from pykbroker.containers.images.sample_files import image_files
 from pykbroker.containers.report import Report
 from pykbroker.errors import ExitCode, StartError, shorten
 from pykbroker.run.compose.document import Tree
-from pykbroker.text.files import read_text
-from pykbroker.text.variables import MAX_VALUE, interpolate
 
 WITHOUT_EFFECT = ("EXPOSE", "HEALTHCHECK", "LABEL", "MAINTAINER", "STOPSIGNAL", "USER", "VOLUME")
 DIRECTIVE = re.compile(r"#\s*(\w+)\s*=\s*(\S+)\s*")

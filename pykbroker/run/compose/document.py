@@ -13,10 +13,12 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import Any
 
+from pykbroker.base.program_log import get_logger
+from pykbroker.base.text.variables import MAX_TOTAL, interpolate, read_env_file
+from pykbroker.base.text.words import parse_list
 from pykbroker.containers.report import Report
 from pykbroker.containers.yaml_tree import RESET, Replacement, as_list, checking_syntax, read_yaml
 from pykbroker.errors import ExitCode, StartError
-from pykbroker.program_log import get_logger
 from pykbroker.run.compose.service_keys import (
     APPLIED,
     ListedVariables,
@@ -26,8 +28,6 @@ from pykbroker.run.compose.service_keys import (
     report_key,
 )
 from pykbroker.run.compose.service_keys import Tree as Tree
-from pykbroker.text.variables import MAX_TOTAL, interpolate, read_env_file
-from pykbroker.text.words import parse_list
 
 logger = get_logger(__package__)
 

@@ -9,6 +9,8 @@ from contextlib import contextmanager
 from functools import partial
 from typing import Any
 
+from pykbroker.base.text.addresses import MAX_PORT
+from pykbroker.base.text.variables import read_env_file
 from pykbroker.containers.files import ContainerFiles
 from pykbroker.containers.images.recognition import declared_image
 from pykbroker.containers.report import Report
@@ -18,8 +20,6 @@ from pykbroker.run.compose.command_words import split_command
 from pykbroker.run.compose.dockerfile import BuiltImage, read_dockerfile, report_instructions
 from pykbroker.run.compose.document import ERRORS, NOT_PASSED, UNSET, WARNINGS, Project, Tree, reporting
 from pykbroker.run.compose.service_keys import BUILD_FOLDER
-from pykbroker.text.addresses import MAX_PORT
-from pykbroker.text.variables import read_env_file
 
 PORT_RANGE = re.compile(r"(\d{1,5})(?:-(\d{1,5}))?", re.ASCII)
 

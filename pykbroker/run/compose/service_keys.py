@@ -6,9 +6,9 @@ import os
 import re
 from typing import Any
 
+from pykbroker.base.text.words import closest_name
 from pykbroker.containers.report import Report
 from pykbroker.containers.yaml_tree import Replacement, as_list
-from pykbroker.text.words import closest_name
 
 APPLIED = frozenset(
     """

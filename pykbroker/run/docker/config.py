@@ -10,9 +10,9 @@ from dataclasses import dataclass
 from ipaddress import IPv4Address
 from typing import Any, NamedTuple
 
+from pykbroker.base.text.addresses import MAX_PORT
+from pykbroker.base.web.web_server import HttpError
 from pykbroker.containers.images.family import Family
-from pykbroker.text.addresses import MAX_PORT
-from pykbroker.web.web_server import HttpError
 
 Json = Mapping[str, Any]
 NANOSECONDS = 1e9

@@ -7,6 +7,7 @@ import time
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, BinaryIO
 
+from pykbroker.base.web.web_server import HttpError
 from pykbroker.containers.files import ContainerFiles, Entry
 from pykbroker.containers.images.names import parse_image
 from pykbroker.containers.service import Service
@@ -21,7 +22,6 @@ from pykbroker.run.docker.reaper import ReaperProcess
 from pykbroker.run.docker.servers import ServerData
 from pykbroker.run.docker.service_process import ServiceProcess
 from pykbroker.run.docker.uploads import UploadedFiles
-from pykbroker.web.web_server import HttpError
 
 if TYPE_CHECKING:
     from pykbroker.containers.programs import Endpoint

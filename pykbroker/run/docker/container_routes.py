@@ -9,6 +9,7 @@ import signal
 from collections.abc import Iterator
 from functools import partial
 
+from pykbroker.base.web.web_server import HttpError
 from pykbroker.containers.images.names import parse_image, without_default_prefix
 from pykbroker.containers.programs.container import paths_of
 from pykbroker.containers.programs.script_files import ScriptFiles
@@ -22,7 +23,6 @@ from pykbroker.run.docker.filters import Filters, matches, matches_name
 from pykbroker.run.docker.output import STDERR, STDOUT, Line, timestamp
 from pykbroker.run.docker.process import Ending
 from pykbroker.run.docker.server import Request, frame, route, stream_type
-from pykbroker.web.web_server import HttpError
 
 SIGNALS = {"KILL": Ending.KILL, "9": Ending.KILL} | dict.fromkeys(("TERM", "15", "INT", "2"), Ending.STOP)
 STATUSES = {"created", "restarting", "running", "removing", "paused", "exited", "dead"}

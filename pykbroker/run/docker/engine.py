@@ -10,6 +10,7 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from itertools import count
 from typing import Any, TypeVar
 
+from pykbroker.base.web.web_server import HttpError
 from pykbroker.containers.programs import Endpoint
 from pykbroker.run.docker.config import ContainerConfig, new_id
 from pykbroker.run.docker.container import Container
@@ -21,7 +22,6 @@ from pykbroker.run.docker.unmet import UnmetRequests
 from pykbroker.run.docker.uploads import UploadStore
 from pykbroker.run.docker.volumes import Volume
 from pykbroker.testing.hosting.launcher import quiet_brokers
-from pykbroker.web.web_server import HttpError
 
 NAME = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_.-]{0,254}")
 ANONYMOUS_LABEL = "com.docker.volume.anonymous"

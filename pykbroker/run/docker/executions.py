@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING, BinaryIO
 
+from pykbroker.base.machine.daemon_thread import DaemonThread
+from pykbroker.base.web.web_server import HttpError
 from pykbroker.containers.programs import execute
-from pykbroker.machine.daemon_thread import DaemonThread
 from pykbroker.run.docker.config import Json, environment_of, member, words
 from pykbroker.run.docker.images import Kind
 from pykbroker.run.docker.output import STDERR, STDOUT
-from pykbroker.web.web_server import HttpError
 
 if TYPE_CHECKING:
     from pykbroker.run.docker.container import Container

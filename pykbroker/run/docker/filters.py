@@ -8,7 +8,7 @@ import time
 from collections.abc import Callable, Mapping, Sequence
 from datetime import datetime
 
-from pykbroker.web.web_server import HttpError
+from pykbroker.base.web.web_server import HttpError
 
 Filters = Mapping[str, Sequence[str]]
 DURATION_PART = r"([0-9]{1,18}(?:\.[0-9]+)?)(ns|us|ms|s|m|h)"

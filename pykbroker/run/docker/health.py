@@ -9,9 +9,9 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import TYPE_CHECKING
 
+from pykbroker.base.machine.daemon_thread import DaemonThread
+from pykbroker.base.program_log import get_logger
 from pykbroker.containers.programs import execute
-from pykbroker.machine.daemon_thread import DaemonThread
-from pykbroker.program_log import get_logger
 from pykbroker.run.docker.config import HealthCheck
 
 if TYPE_CHECKING:

@@ -8,11 +8,11 @@ from enum import Enum
 from fnmatch import fnmatchcase
 from typing import NamedTuple
 
+from pykbroker.base.web.web_server import HttpError
 from pykbroker.containers.images.families import family_of
 from pykbroker.containers.images.family import Family
 from pykbroker.containers.images.names import parse_image, without_default_prefix
 from pykbroker.containers.images.recognition import declared_image, role_of_image
-from pykbroker.web.web_server import HttpError
 
 
 class UnknownImage(HttpError):

@@ -6,8 +6,8 @@ import time
 from dataclasses import dataclass, field
 from ipaddress import ip_address, ip_network
 
+from pykbroker.base.web.web_server import HttpError
 from pykbroker.run.docker.config import Attachment, Json, member, new_id, objects
-from pykbroker.web.web_server import HttpError
 
 BUILT_IN_NETWORKS = {"bridge": "bridge", "host": "host", "none": "null"}  # with their drivers
 

@@ -7,15 +7,15 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import ExitStack, contextmanager, suppress
 from functools import partial
 
-from pykbroker.containers.spec import HOST
-from pykbroker.machine.localhost import (
+from pykbroker.base.machine.localhost import (
     LOCALHOST,
     bind_localhost,
 )
-from pykbroker.machine.network import CAN_BIND_RESERVED_PORT
+from pykbroker.base.machine.network import CAN_BIND_RESERVED_PORT
+from pykbroker.base.web.lazy_port import LazyPort
+from pykbroker.base.web.web_server import HttpError
+from pykbroker.containers.spec import HOST
 from pykbroker.server.net.binding import explain_bind_error
-from pykbroker.web.lazy_port import LazyPort
-from pykbroker.web.web_server import HttpError
 
 REQUEST_TIMEOUT_S = 1.0
 

@@ -7,11 +7,11 @@ from collections.abc import Collection
 from enum import Enum, auto
 from typing import TYPE_CHECKING
 
+from pykbroker.base.machine.daemon_thread import DaemonThread
+from pykbroker.base.program_log import get_logger
+from pykbroker.base.web.web_server import HttpError
 from pykbroker.errors import StartError
-from pykbroker.machine.daemon_thread import DaemonThread
-from pykbroker.program_log import get_logger
 from pykbroker.run.docker.output import STDERR
-from pykbroker.web.web_server import HttpError
 
 if TYPE_CHECKING:
     from pykbroker.containers.programs import Endpoint

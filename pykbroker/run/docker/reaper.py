@@ -15,14 +15,14 @@ from contextlib import ExitStack, suppress
 from typing import TYPE_CHECKING, cast
 from urllib.parse import parse_qs
 
-from pykbroker.containers.programs import Endpoint
-from pykbroker.containers.spec import HOST
-from pykbroker.machine.localhost import (
+from pykbroker.base.machine.localhost import (
     listen_on_localhost,
 )
+from pykbroker.base.web.web_server import HttpError
+from pykbroker.containers.programs import Endpoint
+from pykbroker.containers.spec import HOST
 from pykbroker.run.docker.filters import UNITS_S, Filters, matches
 from pykbroker.run.docker.process import Process
-from pykbroker.web.web_server import HttpError
 
 if TYPE_CHECKING:
     from pykbroker.run.docker.container import Container

@@ -8,18 +8,18 @@ from __future__ import annotations
 from collections.abc import Callable
 from functools import partial
 
+from pykbroker.base.machine.localhost import LOCALHOST
+from pykbroker.base.web.host_check import HostCheck
+from pykbroker.base.web.lazy_port import LazyPort
+from pykbroker.base.web.web_server import HttpError, ServerTls, WebHandler, WebServer
 from pykbroker.containers.planning.redpanda_ports import HttpPort
 from pykbroker.containers.spec import ScramCredential
 from pykbroker.core.security.scram import HASHES
 from pykbroker.errors import ExitCode, StartError
-from pykbroker.machine.localhost import LOCALHOST
 from pykbroker.run.docker.config import member
 from pykbroker.server.net.binding import explain_bind_error
 from pykbroker.testing.stack.broker import StackBroker
 from pykbroker.testing.stack.scram_users import ScramUsers
-from pykbroker.web.host_check import HostCheck
-from pykbroker.web.lazy_port import LazyPort
-from pykbroker.web.web_server import HttpError, ServerTls, WebHandler, WebServer
 
 READY, USERS = "/v1/status/ready", "/v1/security/users"
 

@@ -12,6 +12,7 @@ from fnmatch import fnmatchcase
 from functools import partial
 from importlib import metadata
 
+from pykbroker.base.web.web_server import HttpError
 from pykbroker.run.docker import documents
 from pykbroker.run.docker.config import attachment_of, labels_of, member
 from pykbroker.run.docker.documents import Document
@@ -19,7 +20,6 @@ from pykbroker.run.docker.filters import Filters, is_true, matches, matches_name
 from pykbroker.run.docker.networks import BUILT_IN_NETWORKS, Network
 from pykbroker.run.docker.server import API_VERSION, MIN_API_VERSION, Request, route
 from pykbroker.run.docker.volumes import Volume
-from pykbroker.web.web_server import HttpError
 
 PRODUCT = f"pykbroker {metadata.version('pykbroker')} (not Docker)"
 ENGINE_VERSION = "27.5.1-pykbroker"

@@ -14,14 +14,14 @@ from io import BytesIO
 from typing import TYPE_CHECKING, Any, BinaryIO, TypeVar, cast
 from urllib.parse import parse_qsl, unquote, urlencode
 
-from pykbroker.machine.unix_sockets import connect_to_file, listen_privately, wait_until_read
-from pykbroker.program_log import get_logger
+from pykbroker.base.machine.unix_sockets import connect_to_file, listen_privately, wait_until_read
+from pykbroker.base.program_log import get_logger
+from pykbroker.base.web.lazy_port import LazyListener
+from pykbroker.base.web.web_server import HttpError, WebHandler, WebServer
 from pykbroker.run.docker.filters import Filters, parse_filters
 from pykbroker.run.docker.http_head import MAX_HEAD_BYTES, parse_headers, read_head
 from pykbroker.run.docker.images import UnknownImage
 from pykbroker.run.docker.uploads import MAX_ARCHIVE_BYTES
-from pykbroker.web.lazy_port import LazyListener
-from pykbroker.web.web_server import HttpError, WebHandler, WebServer
 
 if TYPE_CHECKING:
     from pykbroker.run.docker.engine import Engine

@@ -7,6 +7,7 @@ from collections.abc import Callable, Hashable, Sequence
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING
 
+from pykbroker.base.program_log import get_logger
 from pykbroker.config.broker import BrokerConfig
 from pykbroker.config.listeners import broker_listeners, controller_names
 from pykbroker.containers.images.family import Role
@@ -17,7 +18,6 @@ from pykbroker.containers.planning.start_command import StartCommand
 from pykbroker.containers.programs import Endpoint
 from pykbroker.containers.service import Service
 from pykbroker.containers.spec import ClusterSpec, RegistrySpec, StackSpec, StoreSpec, errors_of_service
-from pykbroker.program_log import get_logger
 from pykbroker.run.docker.redpanda_admin import open_port
 from pykbroker.run.docker.volumes import locate
 from pykbroker.testing.stack.broker import StackBroker

@@ -9,6 +9,7 @@ from contextlib import ExitStack
 from functools import partial
 from typing import TYPE_CHECKING
 
+from pykbroker.base.program_log import get_logger
 from pykbroker.containers.files import ContainerFiles
 from pykbroker.containers.planning.clusters import MissingService
 from pykbroker.containers.planning.start_command import StartCommand, interpret
@@ -18,7 +19,6 @@ from pykbroker.containers.service import Service
 from pykbroker.containers.shell.system import quoted
 from pykbroker.containers.spec import errors_of_service
 from pykbroker.errors import ExitCode, StartError
-from pykbroker.program_log import get_logger
 from pykbroker.run.docker.health import checking_health
 from pykbroker.run.docker.output import STDERR, STDOUT
 from pykbroker.run.docker.process import Ending, Process

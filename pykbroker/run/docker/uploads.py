@@ -15,10 +15,10 @@ import zlib
 from collections.abc import Mapping, Sequence
 from itertools import count
 
+from pykbroker.base.web.web_server import HttpError
 from pykbroker.containers.files import ContainerFiles, Entry
 from pykbroker.run.docker.config import Mount
 from pykbroker.run.docker.volumes import Volume, VolumeMapping
-from pykbroker.web.web_server import HttpError
 
 MAX_ARCHIVE_BYTES = 64 * 1024 * 1024  # both as sent and as unpacked
 MAX_ARCHIVE_ENTRIES = 2000

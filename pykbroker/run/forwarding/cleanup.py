@@ -16,10 +16,10 @@ from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from typing import Any
 
-from pykbroker.processes.interpreter import python_command
+from pykbroker.base.processes.interpreter import python_command
+from pykbroker.base.web.web_server import HttpError
 from pykbroker.run.forwarding.ownership import BORROWER_LABEL, SESSION_LABELS, own_objects
 from pykbroker.run.forwarding.upstream import EngineUnavailable, Upstream
-from pykbroker.web.web_server import HttpError
 
 BEGIN, END = "+", "-"
 UNFINISHED_TIMEOUT_S = 60

@@ -8,13 +8,13 @@ from collections.abc import Iterator
 from contextlib import suppress
 from typing import Any
 
-from pykbroker.machine.architecture import kernel_release
+from pykbroker.base.machine.architecture import kernel_release
+from pykbroker.base.web.web_server import HttpError
 from pykbroker.run.docker.config import Json, labels_of, member, objects, read_config, words
 from pykbroker.run.docker.server import Request
 from pykbroker.run.forwarding.forwarder import Forwarder
 from pykbroker.run.forwarding.ownership import BORROWER_LABEL, RUN_LABEL
 from pykbroker.run.forwarding.upstream import EngineUnavailable, Upstream
-from pykbroker.web.web_server import HttpError
 
 GENERATED_NAME = re.compile("[0-9a-f]{64}")
 DESKTOP_SOCKET = "/var/run/docker.sock"

@@ -12,12 +12,12 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any, NamedTuple
 
+from pykbroker.base.program_log import get_logger
+from pykbroker.base.text.addresses import MAX_PORT, is_loopback
+from pykbroker.base.web.web_server import HttpError
 from pykbroker.errors import ExitCode, StartError
-from pykbroker.program_log import get_logger
 from pykbroker.run.docker.server import API_VERSION
 from pykbroker.run.forwarding.upstream import EngineUnavailable, Upstream
-from pykbroker.text.addresses import MAX_PORT, is_loopback
-from pykbroker.web.web_server import HttpError
 
 logger = get_logger(__package__)
 

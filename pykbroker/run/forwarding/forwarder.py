@@ -6,7 +6,8 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from typing import Any
 
-from pykbroker.program_log import get_logger
+from pykbroker.base.program_log import get_logger
+from pykbroker.base.web.web_server import HttpError
 from pykbroker.run.docker.config import labels_of, new_id
 from pykbroker.run.docker.container import Container
 from pykbroker.run.docker.engine import Engine
@@ -16,7 +17,6 @@ from pykbroker.run.forwarding.cleanup import Janitor, remove_objects
 from pykbroker.run.forwarding.discovery import FoundEngine
 from pykbroker.run.forwarding.ownership import RUN_LABEL
 from pykbroker.run.forwarding.proxies import Proxies
-from pykbroker.web.web_server import HttpError
 
 logger = get_logger(__package__)
 

@@ -9,7 +9,7 @@ from contextlib import suppress
 from http.client import HTTPException
 from itertools import chain
 
-from pykbroker.machine.daemon_thread import DaemonThread
+from pykbroker.base.machine.daemon_thread import DaemonThread
 from pykbroker.run.docker import container_routes, documents, routes
 from pykbroker.run.docker.config import labels_of
 from pykbroker.run.docker.documents import Document

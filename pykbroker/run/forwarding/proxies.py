@@ -8,9 +8,10 @@ from contextlib import AbstractContextManager, ExitStack, suppress
 from dataclasses import dataclass, field
 from functools import partial
 
+from pykbroker.base.machine.daemon_thread import DaemonThread
+from pykbroker.base.program_log import get_logger
+from pykbroker.base.web.web_server import HttpError
 from pykbroker.containers.programs.endpoints import FORWARDED, Endpoint
-from pykbroker.machine.daemon_thread import DaemonThread
-from pykbroker.program_log import get_logger
 from pykbroker.run.docker.config import Attachment
 from pykbroker.run.docker.container import Container
 from pykbroker.run.docker.engine import Engine
@@ -19,7 +20,6 @@ from pykbroker.run.forwarding.cleanup import Janitor
 from pykbroker.run.forwarding.discovery import FoundEngine
 from pykbroker.run.forwarding.proxy import DEFAULT_NETWORK, Proxy, ProxyStream, proxy_container
 from pykbroker.run.forwarding.proxy_image import ProxyImage, provide_image
-from pykbroker.web.web_server import HttpError
 
 logger = get_logger(__package__)
 

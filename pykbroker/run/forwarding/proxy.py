@@ -13,8 +13,9 @@ from ipaddress import IPv4Address, IPv4Interface
 from itertools import count
 from typing import Any, NamedTuple
 
+from pykbroker.base.machine.daemon_thread import DaemonThread
+from pykbroker.base.web.web_server import HttpError
 from pykbroker.containers.spec import HOST
-from pykbroker.machine.daemon_thread import DaemonThread
 from pykbroker.run.docker.config import Attachment, new_id
 from pykbroker.run.docker.container import Container
 from pykbroker.run.docker.output import STDOUT
@@ -24,7 +25,6 @@ from pykbroker.run.forwarding.proxy_image import ProxyImage
 from pykbroker.run.forwarding.relay import shut_down
 from pykbroker.run.forwarding.tunnel import LISTEN, OPEN, PROBE, Tunnel
 from pykbroker.run.forwarding.upstream import TIMEOUT_S, Upstream
-from pykbroker.web.web_server import HttpError
 
 DEFAULT_NETWORK = "bridge"
 NAME_PREFIX = "pykbroker-proxy-"

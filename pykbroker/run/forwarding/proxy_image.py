@@ -18,11 +18,11 @@ from pathlib import Path
 from typing import IO, NamedTuple
 from urllib.parse import quote
 
-from pykbroker.machine.architecture import docker_platform
+from pykbroker.base.machine.architecture import docker_platform
+from pykbroker.base.web.web_server import HttpError
 from pykbroker.run.forwarding import tunnel
 from pykbroker.run.forwarding.ownership import IMAGE_LABEL, PROXY_LABEL
 from pykbroker.run.forwarding.upstream import Upstream
-from pykbroker.web.web_server import HttpError
 
 REPOSITORY = "pykbroker-proxy"
 PUBLIC_IMAGE = "python:3.13-alpine"

@@ -10,6 +10,7 @@ from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from typing import Any
 
+from pykbroker.base.web.web_server import HttpError
 from pykbroker.run.docker import container_routes, routes
 from pykbroker.run.docker.documents import Document
 from pykbroker.run.docker.engine import ANONYMOUS_LABEL
@@ -19,7 +20,6 @@ from pykbroker.run.forwarding.cleanup import remove_images, remove_unused_image
 from pykbroker.run.forwarding.forwarder import Forwarder
 from pykbroker.run.forwarding.ownership import PROXY_LABEL, Kind, own_objects
 from pykbroker.run.forwarding.upstream import EngineUnavailable
-from pykbroker.web.web_server import HttpError
 
 STOPPED = "created", "exited", "dead", "configured", "initialized", "stopped"  # The last three are Podman's.
 

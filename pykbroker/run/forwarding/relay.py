@@ -12,8 +12,8 @@ from contextlib import suppress
 from http.client import BadStatusLine
 from io import BufferedReader
 
-from pykbroker.machine.daemon_thread import DaemonThread
-from pykbroker.machine.unix_sockets import wait_until_read
+from pykbroker.base.machine.daemon_thread import DaemonThread
+from pykbroker.base.machine.unix_sockets import wait_until_read
 from pykbroker.run.docker.http_head import read_head
 from pykbroker.run.docker.server import DISCONNECT_POLL_S, Request
 from pykbroker.run.forwarding.upstream import Upstream

@@ -8,7 +8,8 @@ from contextlib import contextmanager, suppress
 from functools import partial
 from urllib.parse import parse_qs, urlencode
 
-from pykbroker.processes.programs import quote_argument
+from pykbroker.base.processes.programs import quote_argument
+from pykbroker.base.web.web_server import HttpError
 from pykbroker.run.docker.config import member
 from pykbroker.run.docker.routes import pulled_image
 from pykbroker.run.docker.server import Request, RouteTable
@@ -19,7 +20,6 @@ from pykbroker.run.forwarding.forwarder import Forwarder
 from pykbroker.run.forwarding.ownership import IMAGE_LABEL, RUN_LABEL, SESSION_LABELS
 from pykbroker.run.forwarding.relay import relay
 from pykbroker.run.forwarding.upstream import EngineUnavailable
-from pykbroker.web.web_server import HttpError
 
 ROUTES = RouteTable()
 route = ROUTES.route

@@ -10,8 +10,8 @@ from http.client import HTTPConnection, HTTPException, HTTPResponse
 from typing import IO, Any
 from urllib.parse import quote, urlencode, urlsplit
 
-from pykbroker.machine.unix_sockets import connect_to_file
-from pykbroker.web.web_server import HttpError
+from pykbroker.base.machine.unix_sockets import connect_to_file
+from pykbroker.base.web.web_server import HttpError
 
 TIMEOUT_S = 120.0
 """For pykbroker's own requests, so that a run can end although the engine hangs."""

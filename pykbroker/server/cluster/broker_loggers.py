@@ -8,10 +8,10 @@ from __future__ import annotations
 
 import logging
 
+from pykbroker.base.program_log import get_logger
 from pykbroker.core.controller.config_changes import Operation, check_changes
 from pykbroker.core.controller.config_rules import ConfigAlteration, check_broker_name
 from pykbroker.errors import ApiError
-from pykbroker.program_log import get_logger
 from wire.errors import ErrorCode
 
 logger = get_logger(__name__)

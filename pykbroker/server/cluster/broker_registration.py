@@ -11,17 +11,17 @@ from __future__ import annotations
 
 from contextlib import suppress
 
+from pykbroker.base.machine.clock import Clock, random_uuid
+from pykbroker.base.program_log import get_logger
+from pykbroker.base.uuids import format_uuid
 from pykbroker.core.cluster import znodes
 from pykbroker.core.cluster.broker_znodes import format_broker
 from pykbroker.core.cluster.image import BrokerImage
 from pykbroker.errors import ExitCode, StartError
-from pykbroker.machine.clock import Clock, random_uuid
-from pykbroker.program_log import get_logger
 from pykbroker.server.cluster import recovery_progress
 from pykbroker.server.cluster.controller_election import ControllerTerm, election_steps
 from pykbroker.server.cluster.image_loading import list_subtree_children_first
 from pykbroker.server.cluster.watches import OneShotWatch
-from pykbroker.uuids import format_uuid
 from zk.errors import ConnectionLoss, MultiError, NodeExists, NoNode
 from zk.operations import Create, Delete, SetData, Step
 from zk.store import Store

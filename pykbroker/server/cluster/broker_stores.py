@@ -14,10 +14,10 @@ from typing import TYPE_CHECKING
 
 import trio
 
+from pykbroker.base.machine.threads import Worker
 from pykbroker.core.cluster import znodes
 from pykbroker.errors import ConfigError, ExitCode, StartError
 from pykbroker.log.directories.metadata_copy import TRANSACTIONS, ChangeCount
-from pykbroker.machine.threads import Worker
 from pykbroker.server.cluster.crash_detection import CrashDetector
 from pykbroker.server.cluster.quorum_status import NoLeader, QuorumStatus, only_voter_status, status_command
 from zk.database import Database, Sync
@@ -29,12 +29,12 @@ from zk.store import Store
 from zk.transactions import Txn
 
 if TYPE_CHECKING:
+    from pykbroker.base.machine.files import Files
+    from pykbroker.base.machine.network import ListeningSocket
+    from pykbroker.base.machine.poller import Poller
+    from pykbroker.base.machine.world import World
     from pykbroker.config.broker import BrokerConfig
     from pykbroker.config.kraft_quorum import QuorumPlan
-    from pykbroker.machine.files import Files
-    from pykbroker.machine.network import ListeningSocket
-    from pykbroker.machine.poller import Poller
-    from pykbroker.machine.world import World
     from pykbroker.server.cluster.controller_network import ControllerNetwork
     from zk.server import Limits, Server
 

@@ -26,13 +26,13 @@ from contextlib import asynccontextmanager, suppress
 
 import trio
 
+from pykbroker.base.machine.clock import Clock, random_uuid
+from pykbroker.base.partition_ids import TopicPartition
+from pykbroker.base.program_log import get_logger
 from pykbroker.core.cluster import znodes
 from pykbroker.core.cluster.image import ClusterImage, TopicImage
 from pykbroker.core.controller.partition_changes import diff_partitions
 from pykbroker.errors import ApiError
-from pykbroker.machine.clock import Clock, random_uuid
-from pykbroker.partition_ids import TopicPartition
-from pykbroker.program_log import get_logger
 from pykbroker.server.cluster import controller_election, image_loading
 from pykbroker.server.cluster.image_loading import state_write
 from pykbroker.server.cluster.liveness_check import LivenessCheck

@@ -13,9 +13,9 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import NamedTuple
 
+from pykbroker.base.program_log import get_logger
 from pykbroker.core.cluster import znodes
 from pykbroker.core.cluster.image import NO_CONTROLLER
-from pykbroker.program_log import get_logger
 from pykbroker.server.cluster.image_loading import list_subtree_children_first
 from zk.data import WatchEvent
 from zk.errors import MultiError, NoNode

@@ -10,18 +10,18 @@ from typing import TYPE_CHECKING
 
 import trio
 
+from pykbroker.base.program_log import get_logger
 from pykbroker.errors import StartError
-from pykbroker.program_log import get_logger
 from pykbroker.server.net.binding import bind
 
 if TYPE_CHECKING:
+    from pykbroker.base.machine.network import ListeningSocket
+    from pykbroker.base.machine.poller import Poller
+    from pykbroker.base.machine.transport import Transport
+    from pykbroker.base.machine.world import World
     from pykbroker.config.broker import BrokerConfig
     from pykbroker.config.kraft_quorum import QuorumPlan
     from pykbroker.config.listeners import ListenerAddress
-    from pykbroker.machine.network import ListeningSocket
-    from pykbroker.machine.poller import Poller
-    from pykbroker.machine.transport import Transport
-    from pykbroker.machine.world import World
     from pykbroker.server.net.listener_tls import ListenerTls
     from zk.tree import Tree
 

@@ -26,14 +26,14 @@ from typing import TYPE_CHECKING, NamedTuple
 
 import trio
 
-from pykbroker.machine.resolver import lookup_in_time
-from pykbroker.program_log import get_logger
+from pykbroker.base.machine.resolver import lookup_in_time
+from pykbroker.base.program_log import get_logger
 from pykbroker.server.cluster.watches import OneShotWatch
 from zk.data import EventType, WatchEvent
 from zk.errors import ConnectionLoss, NodeExists, NoNode, SessionExpired, ZkError
 
 if TYPE_CHECKING:
-    from pykbroker.machine.network import Network
+    from pykbroker.base.machine.network import Network
     from zk.server import Server
     from zk.store import Store
     from zk.transactions import Txn

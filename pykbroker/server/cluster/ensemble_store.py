@@ -22,13 +22,13 @@ from typing import TYPE_CHECKING
 
 import trio
 
+from pykbroker.base.program_log import get_logger
 from pykbroker.config.tables import BROKER
 from pykbroker.config.values import TypedValues, Value
 from pykbroker.core.cluster import znodes
 from pykbroker.credentials.tls_settings import client_context
 from pykbroker.errors import ConfigError, ExitCode, StartError, StartInterrupted
 from pykbroker.log.directories.metadata_copy import ChangeCount
-from pykbroker.program_log import get_logger
 from pykbroker.server.cluster.broker_registration import wait_unregistered
 from pykbroker.server.cluster.broker_stores import BrokerStore
 from pykbroker.server.cluster.quorum_status import LeaderQuery, NoLeader, QuorumStatus
@@ -41,11 +41,11 @@ from zk.errors import MultiError, NoAuth, NoNode, SessionExpired, ZkError
 from zk.operations import Step
 
 if TYPE_CHECKING:
+    from pykbroker.base.machine.clock import Clock
+    from pykbroker.base.machine.files import Files
+    from pykbroker.base.machine.resolver import Resolver
     from pykbroker.config.broker import BrokerConfig
     from pykbroker.config.kraft_quorum import QuorumPlan, Voter
-    from pykbroker.machine.clock import Clock
-    from pykbroker.machine.files import Files
-    from pykbroker.machine.resolver import Resolver
     from zk.client_session import Connect
 
 logger = get_logger(__name__)

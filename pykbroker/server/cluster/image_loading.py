@@ -20,6 +20,7 @@ from itertools import chain
 
 import trio
 
+from pykbroker.base.partition_ids import TopicPartition
 from pykbroker.core.cluster import znodes
 from pykbroker.core.cluster.broker_znodes import FIRST_INCARNATION
 from pykbroker.core.cluster.entity_configs import EntityConfigs
@@ -32,7 +33,6 @@ from pykbroker.core.cluster.image import (
     TopicImage,
 )
 from pykbroker.core.controller.leader_election import incarnations_of
-from pykbroker.partition_ids import TopicPartition
 from pykbroker.server.cluster.pipelined import map_concurrently
 from pykbroker.server.cluster.stored_topics import StoredTopic, TopicsReader, entity_config
 from pykbroker.server.cluster.unreadable_znodes import UnreadableZnodes

@@ -17,9 +17,9 @@ from collections.abc import Callable, Mapping
 
 import trio
 
+from pykbroker.base.partition_ids import TopicPartition
+from pykbroker.base.program_log import get_logger
 from pykbroker.core.cluster.image import EMPTY_MAP, NO_BROKERS, BrokerImage, ClusterImage, PartitionImage
-from pykbroker.partition_ids import TopicPartition
-from pykbroker.program_log import get_logger
 from pykbroker.server.peers.control_requests import UPDATE_METADATA, ControlHeader, update_metadata
 from pykbroker.server.peers.peer import Peer
 from wire.messages.update_metadata import UpdateMetadataResponse

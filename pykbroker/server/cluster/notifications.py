@@ -17,7 +17,7 @@ from itertools import islice
 
 import trio
 
-from pykbroker.machine.clock import Clock
+from pykbroker.base.machine.clock import Clock
 from pykbroker.server.cluster.image_loading import children
 from pykbroker.server.cluster.pipelined import map_concurrently
 from pykbroker.server.cluster.watches import OneShotWatch

@@ -21,8 +21,8 @@ from contextlib import suppress
 
 import trio
 
+from pykbroker.base.program_log import get_logger
 from pykbroker.errors import ApiError
-from pykbroker.program_log import get_logger
 from wire.errors import ErrorCode
 from zk.errors import BadVersion, NodeExists, NoNode, ZkError
 from zk.store import Store

@@ -17,9 +17,9 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 import trio
 
+from pykbroker.base.text.addresses import split_address
 from pykbroker.config.kraft_quorum import Voter
 from pykbroker.server.cluster.shared_query import SharedQuery
-from pykbroker.text.addresses import split_address
 from zk.ensemble.change_rules import PENDING_CHANGE, NodeIds, format_ids, parse_ids
 from zk.ensemble.identity import UNSUPPORTED_PEER
 from zk.ensemble.peer_log import describe

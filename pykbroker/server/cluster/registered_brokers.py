@@ -8,10 +8,10 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 
+from pykbroker.base.machine.clock import Clock
 from pykbroker.core.cluster import znodes
 from pykbroker.core.cluster.broker_znodes import format_broker, parse_broker
 from pykbroker.core.cluster.image import EMPTY_MAP, BrokerImage
-from pykbroker.machine.clock import Clock
 from pykbroker.server.cluster.pipelined import map_concurrently
 from pykbroker.server.cluster.unreadable_znodes import UnreadableZnodes
 from zk.data import WatchEvent

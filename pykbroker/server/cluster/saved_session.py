@@ -11,8 +11,8 @@ from __future__ import annotations
 import os
 from typing import NamedTuple
 
+from pykbroker.base.machine.files import Files
 from pykbroker.log.directories.log_incarnation import boot_id
-from pykbroker.machine.files import Files
 from zk.client_session import SessionCredentials
 
 MACHINE_ID = "/etc/machine-id"

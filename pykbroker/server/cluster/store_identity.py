@@ -1,8 +1,8 @@
 """Keeps a broker out of another metadata store that has taken over the address of its own.
 
-While the lookups of a name fail, connections use its last address (machine/resolver.py). A broker would take an empty store
-there for its own after a loss, and rebuild its metadata in it. So such an address must have this cluster's ID. An address
-that a lookup confirms is not checked, because a store that has really lost its data has no ID either.
+While the lookups of a name fail, connections use its last address (base/machine/resolver.py). A broker would take an empty
+store there for its own after a loss, and rebuild its metadata in it. So such an address must have this cluster's ID. An
+address that a lookup confirms is not checked, because a store that has really lost its data has no ID either.
 """
 
 from __future__ import annotations
@@ -11,8 +11,8 @@ from contextlib import suppress
 
 import trio
 
+from pykbroker.base.machine.resolver import Resolver
 from pykbroker.core.cluster import znodes
-from pykbroker.machine.resolver import Resolver
 from zk.client import ClientStore
 from zk.client_session import CLOSED_BY_SERVER, Connect
 from zk.errors import ZkError

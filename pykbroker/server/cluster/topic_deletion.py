@@ -19,11 +19,11 @@ from typing import TYPE_CHECKING, Protocol
 
 import trio
 
+from pykbroker.base.partition_ids import TopicPartition
+from pykbroker.base.program_log import get_logger
 from pykbroker.core.cluster import znodes
 from pykbroker.core.cluster.image import ClusterImage, DeletedTopic
 from pykbroker.errors import ApiError
-from pykbroker.partition_ids import TopicPartition
-from pykbroker.program_log import get_logger
 from pykbroker.server.cluster import image_loading
 from pykbroker.server.cluster.pipelined import map_concurrently
 from zk.errors import ZkError

@@ -5,8 +5,8 @@ The metadata is read repeatedly, and an error for every read would flood the log
 
 from __future__ import annotations
 
+from pykbroker.base.program_log import get_logger
 from pykbroker.core.cluster.stored_json import MalformedZnode
-from pykbroker.program_log import get_logger
 
 logger = get_logger(__name__)
 

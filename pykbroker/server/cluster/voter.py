@@ -15,11 +15,11 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 import trio
 
+from pykbroker.base.machine.files import move_directory
+from pykbroker.base.program_log import get_logger
 from pykbroker.core.cluster import znodes
 from pykbroker.errors import ExitCode, StartError
 from pykbroker.log.directories.metadata_copy import ChangeCount
-from pykbroker.machine.files import move_directory
-from pykbroker.program_log import get_logger
 from pykbroker.server.cluster.broker_stores import (
     MAX_OPERATIONS,
     check_configured_cluster_id,
@@ -56,11 +56,11 @@ from zk.storage import DATA_NAME
 from zk.transport import PolledTransport
 
 if TYPE_CHECKING:
+    from pykbroker.base.machine.poller import Poller
+    from pykbroker.base.machine.threads import Threads
+    from pykbroker.base.machine.world import World
     from pykbroker.config.broker import BrokerConfig
     from pykbroker.config.kraft_quorum import Voter
-    from pykbroker.machine.poller import Poller
-    from pykbroker.machine.threads import Threads
-    from pykbroker.machine.world import World
     from pykbroker.server.cluster.controller_network import ControllerNetwork
     from zk.ensemble.servers import QuorumServer
     from zk.tree import Tree

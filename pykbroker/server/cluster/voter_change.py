@@ -28,8 +28,8 @@ from typing import TYPE_CHECKING
 
 import trio
 
+from pykbroker.base.program_log import get_logger
 from pykbroker.config.kraft_quorum import VOTERS, QuorumPlan, Voter
-from pykbroker.program_log import get_logger
 from pykbroker.server.cluster.quorum_status import ChangeStatus, QuorumStatus, request_status
 from pykbroker.server.cluster.voter_membership import ids_of, member_of, recorded_voters
 from zk.ensemble.change_rules import (

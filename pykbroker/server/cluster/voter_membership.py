@@ -9,9 +9,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
+from pykbroker.base.text.addresses import split_address
 from pykbroker.config.kraft_quorum import Voter
 from pykbroker.errors import ExitCode, StartError
-from pykbroker.text.addresses import split_address
 from zk.ensemble.change_rules import TAKE_BACK, NodeIds, find_unsafe_change, format_ids, required_voters
 from zk.ensemble.voter_set import read_voter_set
 

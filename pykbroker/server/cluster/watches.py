@@ -7,9 +7,9 @@ from contextlib import suppress
 
 import trio
 
+from pykbroker.base.program_log import get_logger
 from pykbroker.core.cluster.stored_json import MalformedZnode
 from pykbroker.errors import ApiError
-from pykbroker.program_log import get_logger
 from zk.data import WatchEvent
 from zk.errors import NoNode, ZkError
 from zk.store import Store

@@ -26,6 +26,7 @@ from collections.abc import Callable, Iterable, Sequence
 
 import trio
 
+from pykbroker.base.program_log import get_logger
 from pykbroker.core.cluster.image import BrokerImage, ClusterImage
 from pykbroker.core.replication.replica_commands import (
     HostReplica,
@@ -33,7 +34,6 @@ from pykbroker.core.replication.replica_commands import (
     commands_for,
     is_safe_to_send,
 )
-from pykbroker.program_log import get_logger
 from pykbroker.server.peers.control_requests import (
     LEADER_AND_ISR,
     STOP_REPLICA,

@@ -15,6 +15,8 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 
+from pykbroker.base.machine.clock import Clock
+from pykbroker.base.program_log import get_logger
 from pykbroker.config.broker import BrokerConfig
 from pykbroker.config.setting import HIDDEN
 from pykbroker.config.tables import BROKER
@@ -27,8 +29,6 @@ from pykbroker.core.controller.config_rules import (
     plan_alteration,
 )
 from pykbroker.errors import ApiError, ConfigError
-from pykbroker.machine.clock import Clock
-from pykbroker.program_log import get_logger
 from pykbroker.server.cluster import image_loading
 from pykbroker.server.cluster.cluster_writer import ClusterWriter
 from pykbroker.server.cluster.notifications import Notifications

@@ -22,6 +22,10 @@ from typing import TYPE_CHECKING
 
 import trio
 
+from pykbroker.base.machine.clock import Clock
+from pykbroker.base.machine.time_slice import TimeSlice
+from pykbroker.base.partition_ids import TopicPartition
+from pykbroker.base.program_log import get_logger
 from pykbroker.core.cluster import znodes
 from pykbroker.core.cluster.image import BrokerImage, ClusterImage, TopicImage
 from pykbroker.core.controller.assignment import Replicas
@@ -29,10 +33,6 @@ from pykbroker.core.controller.config_rules import allows_unclean_election
 from pykbroker.core.controller.internal_topics import awaiting_min_isr
 from pykbroker.core.controller.partition_changes import can_move_to_preferred, imbalanced_partitions
 from pykbroker.errors import ApiError
-from pykbroker.machine.clock import Clock
-from pykbroker.machine.time_slice import TimeSlice
-from pykbroker.partition_ids import TopicPartition
-from pykbroker.program_log import get_logger
 from pykbroker.server.cluster import broker_registration
 from pykbroker.server.cluster.cluster_writer import ClusterWriter
 from pykbroker.server.cluster.controller_election import ControllerTerm

@@ -29,12 +29,12 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from typing import NamedTuple
 
+from pykbroker.base.partition_ids import TopicPartition
+from pykbroker.base.program_log import get_logger
 from pykbroker.core.cluster import znodes
 from pykbroker.core.cluster.image import ClusterImage, PartitionImage
 from pykbroker.core.controller.leader_election import with_isr, without_eligible
 from pykbroker.errors import shorten
-from pykbroker.partition_ids import TopicPartition
-from pykbroker.program_log import get_logger
 from pykbroker.server.cluster.cluster_writer import ClusterWriter
 from pykbroker.server.cluster.image_loading import with_incarnations
 from pykbroker.server.cluster.pipelined import map_concurrently

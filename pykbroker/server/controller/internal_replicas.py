@@ -20,6 +20,7 @@ from collections.abc import Callable, Collection, Mapping
 
 import trio
 
+from pykbroker.base.program_log import get_logger
 from pykbroker.config.broker import BrokerConfig
 from pykbroker.core.cluster.image import TopicImage
 from pykbroker.core.cluster.znodes import MalformedZnode
@@ -34,7 +35,6 @@ from pykbroker.core.controller.internal_topics import (
     replication_factor,
 )
 from pykbroker.errors import ApiError
-from pykbroker.program_log import get_logger
 from pykbroker.server.cluster.cluster_writer import ClusterWriter
 from pykbroker.server.cluster.image_loading import stored_assignment
 from pykbroker.server.cluster.metadata_cache import MetadataCache

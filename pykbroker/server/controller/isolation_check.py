@@ -17,8 +17,8 @@ from collections.abc import Callable, Iterable
 
 import trio
 
+from pykbroker.base.program_log import get_logger
 from pykbroker.core.cluster.image import BrokerImage, ClusterImage
-from pykbroker.program_log import get_logger
 from pykbroker.server.peers.control_requests import API_VERSIONS
 from pykbroker.server.peers.peer import Peer
 from wire.messages.api_versions import ApiVersionsRequest

@@ -16,6 +16,9 @@ from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping
 
 import trio
 
+from pykbroker.base.partition_ids import TopicPartition
+from pykbroker.base.program_log import get_logger
+from pykbroker.base.text.words import join_first
 from pykbroker.core.cluster.image import NO_LEADER, BrokerImage, ClusterImage, PartitionImage
 from pykbroker.core.controller.leader_election import awaits_comparison, incarnations_of
 from pykbroker.core.controller.log_choice import (
@@ -26,13 +29,10 @@ from pykbroker.core.controller.log_choice import (
     possibly_diverging,
 )
 from pykbroker.errors import ApiError
-from pykbroker.partition_ids import TopicPartition
-from pykbroker.program_log import get_logger
 from pykbroker.server.cluster.metadata_cache import MetadataCache
 from pykbroker.server.controller.partition_state_machine import PartitionStateMachine
 from pykbroker.server.peers.log_requests import epoch_ends, log_ends
 from pykbroker.server.peers.peer import Peer
-from pykbroker.text.words import join_first
 from wire.errors import ErrorCode
 
 logger = get_logger(__name__)

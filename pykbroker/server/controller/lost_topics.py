@@ -11,9 +11,9 @@ from collections.abc import Sequence
 
 import trio
 
+from pykbroker.base.program_log import get_logger
 from pykbroker.core.cluster import znodes
 from pykbroker.core.cluster.image import TopicImage
-from pykbroker.program_log import get_logger
 from pykbroker.server.cluster import recovery_progress
 from pykbroker.server.cluster.cluster_writer import ClusterWriter
 from pykbroker.server.cluster.image_loading import children, state_creation_steps

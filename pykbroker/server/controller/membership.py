@@ -16,11 +16,11 @@ from contextlib import suppress
 
 import trio
 
+from pykbroker.base.machine.clock import Clock
+from pykbroker.base.program_log import get_logger
 from pykbroker.core.cluster import znodes
 from pykbroker.core.cluster.image import NO_CONTROLLER
 from pykbroker.errors import ApiError
-from pykbroker.machine.clock import Clock
-from pykbroker.program_log import get_logger
 from pykbroker.server.cluster import controller_election
 from pykbroker.server.cluster.metadata_cache import MetadataCache
 from pykbroker.server.cluster.watches import OneShotWatch

@@ -14,10 +14,10 @@ from collections.abc import Callable, Collection
 
 import trio
 
+from pykbroker.base.partition_ids import TopicPartition
+from pykbroker.base.program_log import get_logger
 from pykbroker.core.cluster import znodes
 from pykbroker.errors import ApiError
-from pykbroker.partition_ids import TopicPartition
-from pykbroker.program_log import get_logger
 from pykbroker.server.cluster.watches import consume_children
 from pykbroker.server.controller.partition_state_machine import PartitionStateMachine
 from zk.store import Store

@@ -18,6 +18,8 @@ from collections.abc import Callable, Collection, Iterable, Mapping
 
 import trio
 
+from pykbroker.base.partition_ids import TopicIdPartition, TopicPartition
+from pykbroker.base.program_log import get_logger
 from pykbroker.core.cluster import znodes
 from pykbroker.core.cluster.image import (
     EMPTY_MAP,
@@ -58,8 +60,6 @@ from pykbroker.core.controller.reassignment import (
     replica_assignment,
 )
 from pykbroker.errors import ApiError
-from pykbroker.partition_ids import TopicIdPartition, TopicPartition
-from pykbroker.program_log import get_logger
 from pykbroker.server.cluster.cluster_writer import ClusterWriter
 from pykbroker.server.cluster.image_loading import state_write, stored_partitions
 from pykbroker.server.cluster.liveness_check import LivenessCheck

@@ -17,11 +17,11 @@ from collections.abc import Awaitable, Callable, Collection, Iterable, Sequence
 
 import trio
 
+from pykbroker.base.partition_ids import TopicPartition
+from pykbroker.base.program_log import get_logger
 from pykbroker.core.cluster.image import NO_LEADER, ClusterImage
 from pykbroker.core.controller.partition_changes import diff_partitions
 from pykbroker.errors import ApiError
-from pykbroker.partition_ids import TopicPartition
-from pykbroker.program_log import get_logger
 from pykbroker.server.cluster.liveness_check import LivenessCheck
 from pykbroker.server.peers.planned_change_tag import PlannedChange, planned_change_tag, tagged_changes
 from wire.errors import ErrorCode

@@ -9,9 +9,9 @@ from collections.abc import Awaitable, Callable, Iterable, Sequence
 
 import trio
 
+from pykbroker.base.program_log import get_logger
 from pykbroker.core.controller.topic_creation_rules import NewTopic
 from pykbroker.errors import ApiError, ConfigError
-from pykbroker.program_log import get_logger
 from wire.errors import ErrorCode
 
 logger = get_logger(__name__)

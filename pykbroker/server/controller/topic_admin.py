@@ -15,6 +15,8 @@ from typing import Protocol, TypeVar
 
 import trio
 
+from pykbroker.base.machine.clock import Clock, random_uuid
+from pykbroker.base.program_log import get_logger
 from pykbroker.config.broker import BrokerConfig
 from pykbroker.core.cluster import znodes
 from pykbroker.core.cluster.image import ClusterImage, PartitionImage, TopicImage
@@ -32,8 +34,6 @@ from pykbroker.core.controller.topic_creation_rules import (
     too_many_partitions,
 )
 from pykbroker.errors import ApiError
-from pykbroker.machine.clock import Clock, random_uuid
-from pykbroker.program_log import get_logger
 from pykbroker.server.cluster import image_loading
 from pykbroker.server.cluster.cluster_writer import ClusterWriter
 from pykbroker.server.cluster.metadata_cache import MetadataCache

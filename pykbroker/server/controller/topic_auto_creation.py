@@ -11,6 +11,8 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 
 import trio
 
+from pykbroker.base.machine.clock import Clock
+from pykbroker.base.program_log import RepetitionCounter, get_logger
 from pykbroker.config.broker import BrokerConfig
 from pykbroker.core.cluster.image import BrokerImage, TopicImage
 from pykbroker.core.cluster.topics import (
@@ -22,8 +24,6 @@ from pykbroker.core.cluster.topics import (
 from pykbroker.core.controller.internal_topics import REPLICATION_SETTINGS, internal_topic
 from pykbroker.core.controller.topic_creation_rules import NewTopic
 from pykbroker.errors import ApiError
-from pykbroker.machine.clock import Clock
-from pykbroker.program_log import RepetitionCounter, get_logger
 from pykbroker.server.cluster.metadata_cache import MetadataCache
 from pykbroker.server.controller.topic_admin import TopicAdmin
 from pykbroker.server.peers import controller_requests

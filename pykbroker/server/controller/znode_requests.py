@@ -22,13 +22,13 @@ from collections.abc import Awaitable, Callable, Iterable, Sequence
 
 import trio
 
+from pykbroker.base.machine.clock import Clock, random_uuid
+from pykbroker.base.program_log import get_logger
 from pykbroker.core.cluster import znodes
 from pykbroker.core.cluster.image import TopicImage
 from pykbroker.core.controller.leader_election import incarnations_of
 from pykbroker.core.controller.reassignment import is_reassigning
 from pykbroker.errors import ApiError
-from pykbroker.machine.clock import Clock, random_uuid
-from pykbroker.program_log import get_logger
 from pykbroker.server.cluster import image_loading, recovery_progress
 from pykbroker.server.cluster.cluster_writer import ClusterWriter
 from pykbroker.server.cluster.metadata_cache import MetadataCache

@@ -14,13 +14,13 @@ from typing import Any, Generic
 
 import trio
 
+from pykbroker.base.machine.clock import Clock, ClockJumpDetector
+from pykbroker.base.machine.time_slice import TimeSlice
+from pykbroker.base.program_log import get_logger
 from pykbroker.core.cluster.image import ClusterImage, TopicImage
 from pykbroker.core.cluster.placement import partition_of
 from pykbroker.core.coordinator_machine import Command, CommandWithResult, ImageChanged, Record, StateMachine
 from pykbroker.errors import ApiError
-from pykbroker.machine.clock import Clock, ClockJumpDetector
-from pykbroker.machine.time_slice import TimeSlice
-from pykbroker.program_log import get_logger
 from pykbroker.server.coordinators.pending_results import PendingLoad, PendingResult, Result
 from pykbroker.server.coordinators.shard import DEFAULT_OPTIONS, Shard, ShardOptions, ShardState
 from pykbroker.server.partitions.partition import Partition

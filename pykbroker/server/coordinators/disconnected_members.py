@@ -17,14 +17,14 @@ from dataclasses import dataclass
 
 import trio
 
+from pykbroker.base.machine.clock import Clock
+from pykbroker.base.program_log import get_logger
 from pykbroker.core.groups.classic.group import ClassicGroup
 from pykbroker.core.groups.commands import SessionExpired
 from pykbroker.core.groups.consumer.group import ConsumerGroup
 from pykbroker.core.groups.machine import GroupCommand, GroupMachine
 from pykbroker.core.groups.records import Record
 from pykbroker.errors import ApiError
-from pykbroker.machine.clock import Clock
-from pykbroker.program_log import get_logger
 from pykbroker.server.coordinators.shard import Shard
 from pykbroker.server.net.connection import Connection
 

@@ -9,6 +9,9 @@ from collections.abc import Awaitable, Callable, Iterable, Mapping
 from functools import cached_property
 from typing import TYPE_CHECKING
 
+from pykbroker.base.machine.clock import Clock, ClockJumpDetector
+from pykbroker.base.machine.threads import Threads, WorkerThreads
+from pykbroker.base.program_log import get_logger
 from pykbroker.core.cluster.topics import OFFSETS_TOPIC
 from pykbroker.core.groups.commands import GroupDowngraded
 from pykbroker.core.groups.consumer.commands import MatchTopics, TopicsMatched
@@ -18,9 +21,6 @@ from pykbroker.core.groups.records import Record
 from pykbroker.core.groups.rules import GroupRules
 from pykbroker.core.groups.share.commands import Effect as ShareEffect
 from pykbroker.errors import ApiError
-from pykbroker.machine.clock import Clock, ClockJumpDetector
-from pykbroker.machine.threads import Threads, WorkerThreads
-from pykbroker.program_log import get_logger
 from pykbroker.server.coordinators.coordinator import Coordinator
 from pykbroker.server.coordinators.disconnected_members import DisconnectedMembers
 from pykbroker.server.coordinators.pattern_matching import matching_names

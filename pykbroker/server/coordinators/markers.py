@@ -22,14 +22,14 @@ from typing import NamedTuple, Protocol
 
 import trio
 
+from pykbroker.base.machine.time_slice import TimeSlice
+from pykbroker.base.partition_ids import TopicPartition
+from pykbroker.base.program_log import get_logger
 from pykbroker.core.cluster.image import ClusterImage
 from pykbroker.core.cluster.topics import OFFSETS_TOPIC
 from pykbroker.core.groups.commands import EndGroupTransaction
 from pykbroker.core.transactions.fencing import PartitionErrors, TxnMarker
 from pykbroker.errors import ApiError
-from pykbroker.machine.time_slice import TimeSlice
-from pykbroker.partition_ids import TopicPartition
-from pykbroker.program_log import get_logger
 from pykbroker.server.coordinators.groups import GroupCoordinator
 from pykbroker.server.partitions.partition import Partition
 from wire.errors import ErrorCode

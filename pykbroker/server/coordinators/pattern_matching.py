@@ -12,9 +12,9 @@ from typing import TypeVar
 
 import trio
 
+from pykbroker.base.machine.time_slice import TimeSlice
+from pykbroker.base.text.re2_compiler import SizedSteps
 from pykbroker.core.patterns import compile_pattern
-from pykbroker.machine.time_slice import TimeSlice
-from pykbroker.text.re2_compiler import SizedSteps
 
 T = TypeVar("T")
 

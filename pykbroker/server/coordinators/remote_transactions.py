@@ -13,10 +13,10 @@ from typing import Generic, TypeVar
 
 import trio
 
+from pykbroker.base.partition_ids import TopicPartition
 from pykbroker.core.cluster.image import ClusterImage
 from pykbroker.core.transactions.commands import AddPartitions, VerifyPartitions
 from pykbroker.core.transactions.fencing import PartitionErrors, TxnMarker
-from pykbroker.partition_ids import TopicPartition
 from pykbroker.server.peers.peer import Peer
 from pykbroker.server.peers.transaction_requests import (
     ADD_PARTITIONS,

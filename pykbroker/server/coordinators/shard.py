@@ -29,7 +29,7 @@ Invariants:
 4. The coordinator's own commands have no client that could retry. So they are deferred instead of rejected, and keep
    their order.
 5. The shard does not block the event loop. The background task applies a large decision in parts, such as the offsets of
-   thousands of partitions, and runs due timers, effects and replies a few at a time (machine/time_slice.py).
+   thousands of partitions, and runs due timers, effects and replies a few at a time (base/machine/time_slice.py).
 
 Failures:
 
@@ -57,6 +57,9 @@ from typing import Any, Generic, NamedTuple
 
 import trio
 
+from pykbroker.base.machine.clock import Clock, ClockJumpDetector
+from pykbroker.base.machine.time_slice import TimeSlice
+from pykbroker.base.program_log import get_logger
 from pykbroker.core.coordinator_machine import (
     EXPIRE_KEY,
     Command,
@@ -71,9 +74,6 @@ from pykbroker.core.coordinator_machine import (
 from pykbroker.core.coordinator_machine import Record as MachineRecord
 from pykbroker.errors import ApiError
 from pykbroker.log.batches.validate import AppendOrigin
-from pykbroker.machine.clock import Clock, ClockJumpDetector
-from pykbroker.machine.time_slice import TimeSlice
-from pykbroker.program_log import get_logger
 from pykbroker.server.coordinators.pending_results import PendingLoad, PendingResult, Result
 from pykbroker.server.coordinators.shard_batches import Batches, add_records, build_batches
 from pykbroker.server.coordinators.shard_replay import replay

@@ -22,10 +22,10 @@ from typing import Generic, Never
 
 import trio
 
+from pykbroker.base.program_log import get_logger
 from pykbroker.core.coordinator_machine import Producer, StateMachine
 from pykbroker.core.coordinator_machine import Record as MachineRecord
 from pykbroker.log.batches.stored_batches import first_damaged_offset
-from pykbroker.program_log import get_logger
 from pykbroker.server.partitions.partition import Partition
 from wire.errors import WireError
 from wire.records.batch import (

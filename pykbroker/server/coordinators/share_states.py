@@ -13,6 +13,8 @@ from typing import Any, TypeVar
 
 import trio
 
+from pykbroker.base.machine.clock import Clock
+from pykbroker.base.program_log import get_logger
 from pykbroker.config.broker import BrokerConfig
 from pykbroker.core.cluster.image import ClusterImage
 from pykbroker.core.cluster.placement import partition_of
@@ -22,8 +24,6 @@ from pykbroker.core.share_state.commands import DeleteBefore, MeasureLog, Snapsh
 from pykbroker.core.share_state.machine import ShareCoordinatorRules, ShareStateMachine
 from pykbroker.core.share_state.records import Record
 from pykbroker.errors import ApiError
-from pykbroker.machine.clock import Clock
-from pykbroker.program_log import get_logger
 from pykbroker.server.coordinators.coordinator import Coordinator
 from pykbroker.server.coordinators.shard import Shard, ShardOptions
 from pykbroker.server.partitions.partition import Partition

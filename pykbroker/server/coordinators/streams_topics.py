@@ -12,11 +12,11 @@ from collections.abc import Awaitable, Callable, Iterable, Sequence
 
 import trio
 
+from pykbroker.base.machine.clock import Clock
+from pykbroker.base.program_log import get_logger
 from pykbroker.core.cluster.image import TopicImage
 from pykbroker.core.controller.topic_creation_rules import NewTopic
 from pykbroker.errors import ApiError, shorten
-from pykbroker.machine.clock import Clock
-from pykbroker.program_log import get_logger
 from wire.errors import ErrorCode
 
 logger = get_logger(__name__)

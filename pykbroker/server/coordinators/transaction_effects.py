@@ -15,6 +15,7 @@ from typing import Protocol
 
 import trio
 
+from pykbroker.base.partition_ids import TopicPartition
 from pykbroker.core.transactions.commands import (
     AllocateProducerId,
     MarkersWritten,
@@ -25,7 +26,6 @@ from pykbroker.core.transactions.commands import (
 from pykbroker.core.transactions.fencing import TxnMarker
 from pykbroker.core.transactions.records import Record
 from pykbroker.errors import ApiError
-from pykbroker.partition_ids import TopicPartition
 from pykbroker.server.coordinators.markers import InlineMarkers, MarkerWriter
 from pykbroker.server.coordinators.shard import Shard, ShardState
 from wire.records.markers import EndMarker

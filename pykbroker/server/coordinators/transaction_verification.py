@@ -20,8 +20,8 @@ from typing import NamedTuple
 
 import trio
 
+from pykbroker.base.partition_ids import TopicPartition
 from pykbroker.core.transactions.commands import AddPartitions, VerifyPartitions
-from pykbroker.partition_ids import TopicPartition
 from wire.errors import ErrorCode
 
 Command = AddPartitions | VerifyPartitions

@@ -15,6 +15,8 @@ from typing import TYPE_CHECKING
 
 import trio
 
+from pykbroker.base.machine.clock import Clock, ClockJumpDetector
+from pykbroker.base.partition_ids import TopicPartition
 from pykbroker.core.cluster.image import NO_LEADER, ClusterImage
 from pykbroker.core.cluster.topics import TRANSACTION_STATE_TOPIC
 from pykbroker.core.transactions.commands import (
@@ -27,8 +29,6 @@ from pykbroker.core.transactions.machine import TransactionMachine, TransactionR
 from pykbroker.core.transactions.records import Record
 from pykbroker.errors import ApiError
 from pykbroker.log.state.epochs import NO_EPOCH
-from pykbroker.machine.clock import Clock, ClockJumpDetector
-from pykbroker.partition_ids import TopicPartition
 from pykbroker.server.coordinators.coordinator import Coordinator
 from pykbroker.server.coordinators.groups import GroupCoordinator
 from pykbroker.server.coordinators.markers import MarkerWriter

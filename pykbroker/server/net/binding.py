@@ -6,11 +6,11 @@ import errno
 import socket
 from typing import TYPE_CHECKING
 
+from pykbroker.base.machine.localhost import IPV4_LOOPBACK, LOCALHOST, is_localhost
+from pykbroker.base.machine.network import ListeningSocket, Network
+from pykbroker.base.text.addresses import parse_host_port
 from pykbroker.config.listeners import ListenerAddress, parse_listeners
 from pykbroker.errors import ConfigError, ExitCode, StartError
-from pykbroker.machine.localhost import IPV4_LOOPBACK, LOCALHOST, is_localhost
-from pykbroker.machine.network import ListeningSocket, Network
-from pykbroker.text.addresses import parse_host_port
 
 if TYPE_CHECKING:
     from pykbroker.config.broker import BrokerConfig

@@ -12,10 +12,10 @@ import ssl
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
-from pykbroker.tls.certificate_errors import ADVICE, UNKNOWN_ISSUER
-from pykbroker.tls.certificates import Certificate, format_time
-from pykbroker.tls.transport import handshake_step
-from pykbroker.tls.weak_certificates import allow_weak_certificates
+from pykbroker.base.tls.certificate_errors import ADVICE, UNKNOWN_ISSUER
+from pykbroker.base.tls.certificates import Certificate, format_time
+from pykbroker.base.tls.transport import handshake_step
+from pykbroker.base.tls.weak_certificates import allow_weak_certificates
 
 MAX_ROUND_TRIPS = 5
 ROTATION = (

@@ -15,13 +15,13 @@ from typing import TYPE_CHECKING
 
 import trio
 
+from pykbroker.base.machine.clock import SystemClock
+from pykbroker.base.machine.threads import Threads
+from pykbroker.base.program_log import get_logger
+from pykbroker.base.tls.certificates import format_time
 from pykbroker.config.listener_settings import ListenerSettings
 from pykbroker.errors import ConfigError
-from pykbroker.machine.clock import SystemClock
-from pykbroker.machine.threads import Threads
-from pykbroker.program_log import get_logger
 from pykbroker.server.net.listener_tls import ListenerTls, RefusedCertificates
-from pykbroker.tls.certificates import format_time
 
 if TYPE_CHECKING:
     from pykbroker.config.broker import BrokerConfig

@@ -48,11 +48,11 @@ from contextlib import closing
 from enum import Enum
 from typing import Any, Final, Protocol
 
+from pykbroker.base.machine.clock import Clock
+from pykbroker.base.machine.poller import Poller
+from pykbroker.base.machine.transport import Buffer, Part, Transport, is_disconnect
+from pykbroker.base.program_log import get_logger
 from pykbroker.core.security.principals import ANONYMOUS, Principal
-from pykbroker.machine.clock import Clock
-from pykbroker.machine.poller import Poller
-from pykbroker.machine.transport import Buffer, Part, Transport, is_disconnect
-from pykbroker.program_log import get_logger
 from pykbroker.server.net.frame_receiver import FrameReceiver, unpack_length
 from pykbroker.server.net.memory_budget import FREE_BYTES, MemoryAccount, MemoryBudget
 from pykbroker.server.net.pipelining import PipelinedRequests, may_start_behind_others

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import struct
 
-from pykbroker.machine.transport import Buffer, Transport
+from pykbroker.base.machine.transport import Buffer, Transport
 from pykbroker.server.net.memory_budget import FREE_BYTES, MemoryAccount
 from wire.framing import LENGTH_BYTES
 

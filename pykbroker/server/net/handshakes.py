@@ -2,7 +2,7 @@
 
 Until a client sends its first bytes, it costs only a socket and a table entry. A handshake then needs a task and
 OpenSSL's buffers, so it waits for a slot (pending_connections.py). The cryptography runs in worker threads
-(machine/batch_executor.py), so a burst of handshakes blocks neither the event loop nor disk I/O.
+(base/machine/batch_executor.py), so a burst of handshakes blocks neither the event loop nor disk I/O.
 """
 
 from __future__ import annotations
@@ -14,16 +14,16 @@ from typing import Protocol
 
 import trio
 
+from pykbroker.base.machine.batch_executor import BatchExecutor
+from pykbroker.base.machine.clock import Clock
+from pykbroker.base.machine.poller import Poller
+from pykbroker.base.machine.threads import Threads
+from pykbroker.base.machine.transport import Transport, is_disconnect
+from pykbroker.base.program_log import RepetitionCounter, get_logger
+from pykbroker.base.tls.certificate_errors import describe_rejection
+from pykbroker.base.tls.transport import CLIENT_HELLO_PREFIX, TlsTransport, handshake
 from pykbroker.core.security.principals import Principal
-from pykbroker.machine.batch_executor import BatchExecutor
-from pykbroker.machine.clock import Clock
-from pykbroker.machine.poller import Poller
-from pykbroker.machine.threads import Threads
-from pykbroker.machine.transport import Transport, is_disconnect
-from pykbroker.program_log import RepetitionCounter, get_logger
 from pykbroker.server.net.pending_connections import PendingConnections
-from pykbroker.tls.certificate_errors import describe_rejection
-from pykbroker.tls.transport import CLIENT_HELLO_PREFIX, TlsTransport, handshake
 from wire.framing import describe_foreign_protocol
 
 logger = get_logger(__name__)

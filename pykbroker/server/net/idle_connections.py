@@ -10,7 +10,7 @@ from collections.abc import Iterable
 
 import trio
 
-from pykbroker.machine.clock import Clock
+from pykbroker.base.machine.clock import Clock
 from pykbroker.server.net.connection import Connection
 
 HALF_OPEN_MS = 30_000  # how long a request may stay pending after the client has closed its side

@@ -15,13 +15,13 @@ from typing import TYPE_CHECKING, Protocol
 
 import trio
 
+from pykbroker.base.machine.clock import Clock
+from pykbroker.base.machine.files import OUT_OF_DESCRIPTORS
+from pykbroker.base.machine.network import ListeningSocket
+from pykbroker.base.machine.poller import Poller
+from pykbroker.base.machine.transport import Transport
+from pykbroker.base.program_log import get_logger
 from pykbroker.core.security.principals import ANONYMOUS, Principal
-from pykbroker.machine.clock import Clock
-from pykbroker.machine.files import OUT_OF_DESCRIPTORS
-from pykbroker.machine.network import ListeningSocket
-from pykbroker.machine.poller import Poller
-from pykbroker.machine.transport import Transport
-from pykbroker.program_log import get_logger
 from pykbroker.server.net import handshakes
 from pykbroker.server.net.connection import Connection, Service
 from pykbroker.server.net.idle_connections import close_idle
@@ -30,7 +30,7 @@ from pykbroker.server.net.pending_connections import PendingConnections
 from pykbroker.server.net.stalls import CHECK_INTERVAL_S
 
 if TYPE_CHECKING:
-    from pykbroker.machine.threads import Threads
+    from pykbroker.base.machine.threads import Threads
     from pykbroker.server.net.handshakes import Handshakes, TlsProvider
 
 logger = get_logger(__name__)

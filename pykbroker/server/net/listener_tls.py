@@ -10,6 +10,10 @@ from collections.abc import Iterable
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
+from pykbroker.base.machine.clock import SystemClock
+from pykbroker.base.text.paths import parse_path
+from pykbroker.base.tls.certificates import Certificate, parse_certificate
+from pykbroker.base.tls.cipher_suites import TLS_1_3_SUITES
 from pykbroker.config.authorizer import authorizer_settings
 from pykbroker.core.security.certificate_names import PrincipalMapper, parse_rules, subject_of
 from pykbroker.core.security.principals import ANONYMOUS, Principal
@@ -23,17 +27,13 @@ from pykbroker.credentials.tls_settings import (
     store_setting,
 )
 from pykbroker.errors import ConfigError, shorten
-from pykbroker.machine.clock import SystemClock
 from pykbroker.server.net.certificate_checks import LoadedTls, find_regression
-from pykbroker.text.paths import parse_path
-from pykbroker.tls.certificates import Certificate, parse_certificate
-from pykbroker.tls.cipher_suites import TLS_1_3_SUITES
 
 if TYPE_CHECKING:
     import trio
 
+    from pykbroker.base.machine.files import Files
     from pykbroker.config.listener_settings import ListenerSettings
-    from pykbroker.machine.files import Files
 
 CLIENT_AUTH = {"none": ssl.CERT_NONE, "requested": ssl.CERT_OPTIONAL, "required": ssl.CERT_REQUIRED}
 FILES = KEY_STORE[1], TRUST_STORE[1]

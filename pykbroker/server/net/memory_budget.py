@@ -29,8 +29,8 @@ from typing import Protocol
 
 import trio
 
-from pykbroker.machine.clock import Clock
-from pykbroker.machine.transport import Buffer
+from pykbroker.base.machine.clock import Clock
+from pykbroker.base.machine.transport import Buffer
 from pykbroker.server.net.memory_pool import MemoryPool
 from pykbroker.server.net.stalls import STALL_MS
 from wire import api_keys

@@ -24,8 +24,8 @@ from typing import NamedTuple, Protocol
 
 import trio
 
-from pykbroker.machine.clock import Clock
-from pykbroker.program_log import get_logger
+from pykbroker.base.machine.clock import Clock
+from pykbroker.base.program_log import get_logger
 from pykbroker.server.net.stalls import CHECK_INTERVAL_S, StallTimeout, has_overslept
 
 logger = get_logger(__name__)

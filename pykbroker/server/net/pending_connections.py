@@ -21,8 +21,8 @@ from functools import partial
 
 import trio
 
-from pykbroker.machine.clock import Clock
-from pykbroker.machine.transport import Transport
+from pykbroker.base.machine.clock import Clock
+from pykbroker.base.machine.transport import Transport
 from pykbroker.server.net.stalls import CHECK_INTERVAL_S, StallTimeout, has_overslept
 
 # The number of TLS connections between their ClientHello and their authentication. Each takes about 70 KB.

@@ -14,7 +14,7 @@ from collections import deque
 
 import trio
 
-from pykbroker.machine.transport import Buffer
+from pykbroker.base.machine.transport import Buffer
 from pykbroker.server.net.frame_receiver import HEAD_BYTES
 from pykbroker.server.net.memory_budget import ENCODED_PRODUCE_KEY, FREE_BYTES, MemoryBudget
 from wire.framing import LENGTH_BYTES

@@ -9,11 +9,11 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING
 
+from pykbroker.base.machine.network import ListeningSocket, Network
 from pykbroker.config.listener_settings import ListenerSettings
 from pykbroker.config.listeners import ListenerAddress, advertised_listeners, broker_listeners
 from pykbroker.config.loading import connection_overrides
 from pykbroker.core.cluster.image import Endpoint
-from pykbroker.machine.network import ListeningSocket, Network
 from pykbroker.server.net.binding import bind
 from pykbroker.server.net.listener import Listener, ListenerLimits
 from pykbroker.server.net.memory_budget import MemoryBudget
@@ -21,10 +21,10 @@ from pykbroker.server.net.memory_budget import MemoryBudget
 if TYPE_CHECKING:
     import trio
 
+    from pykbroker.base.machine.clock import Clock
+    from pykbroker.base.machine.poller import Poller
+    from pykbroker.base.machine.threads import Threads
     from pykbroker.config.broker import BrokerConfig
-    from pykbroker.machine.clock import Clock
-    from pykbroker.machine.poller import Poller
-    from pykbroker.machine.threads import Threads
     from pykbroker.server.net.connection import Service
     from pykbroker.server.net.handshakes import TlsProvider
 

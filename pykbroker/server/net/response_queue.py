@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from pykbroker.machine.transport import BUFFERS, Part, Transport, first_bytes, is_disconnect, skip_bytes
+from pykbroker.base.machine.transport import BUFFERS, Part, Transport, first_bytes, is_disconnect, skip_bytes
 from pykbroker.server.net.memory_budget import MemoryAccount
 
 SEND_ABOVE = 256 * 1024  # More pending response bytes are sent before the next request is processed.

@@ -14,10 +14,10 @@ import threading
 from collections.abc import Callable, Iterable
 from ipaddress import ip_address
 
+from pykbroker.base.program_log import get_logger
 from pykbroker.config.broker import BrokerConfig
 from pykbroker.config.image_variables import is_running_in_container
 from pykbroker.config.listeners import ListenerAddress, advertised_listeners
-from pykbroker.program_log import get_logger
 
 logger = get_logger(__name__)
 

@@ -10,11 +10,11 @@ from collections.abc import Callable
 
 import trio
 
+from pykbroker.base.machine.threads import Threads
+from pykbroker.base.partition_ids import TopicPartition
+from pykbroker.base.program_log import get_logger
 from pykbroker.log.directories.log_manager import LogManager
 from pykbroker.log.directories.offset_checkpoints import CheckpointJob
-from pykbroker.machine.threads import Threads
-from pykbroker.partition_ids import TopicPartition
-from pykbroker.program_log import get_logger
 from pykbroker.server.partitions.partition import Partition
 
 logger = get_logger(__name__)

@@ -21,11 +21,11 @@ from weakref import WeakValueDictionary
 
 import trio
 
+from pykbroker.base.machine.page_cache import has_page_cache
+from pykbroker.base.machine.threads import run_abandonable
 from pykbroker.log.fencing import LogToken
 from pykbroker.log.segments.cold_data import IndexLoad, Load, index_loads
 from pykbroker.log.segments.segment import LogSegment
-from pykbroker.machine.page_cache import has_page_cache
-from pykbroker.machine.threads import run_abandonable
 
 if TYPE_CHECKING:
     from pykbroker.server.partitions.partition import Partition

@@ -20,14 +20,14 @@ from weakref import WeakKeyDictionary
 
 import trio
 
+from pykbroker.base.machine.threads import Threads
+from pykbroker.base.partition_ids import TopicPartition
+from pykbroker.base.program_log import get_logger
 from pykbroker.core.cluster.image import ClusterImage
 from pykbroker.errors import ApiError
 from pykbroker.log.batches.stored_batches import first_damaged_offset
 from pykbroker.log.segments.segment import CorruptSegmentError, UnreadableRecordsError
 from pykbroker.log.state.damage_marker import NO_DAMAGE, describe_offsets
-from pykbroker.machine.threads import Threads
-from pykbroker.partition_ids import TopicPartition
-from pykbroker.program_log import get_logger
 from wire.errors import ErrorCode
 
 if TYPE_CHECKING:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from pykbroker.program_log import get_logger
+from pykbroker.base.program_log import get_logger
 
 logger = get_logger(__name__)
 

@@ -27,11 +27,11 @@ from contextlib import closing
 
 import trio
 
+from pykbroker.base.machine.files import Files
+from pykbroker.base.machine.threads import Threads
+from pykbroker.base.program_log import get_logger
 from pykbroker.core.cluster import znodes
 from pykbroker.errors import ApiError
-from pykbroker.machine.files import Files
-from pykbroker.machine.threads import Threads
-from pykbroker.program_log import get_logger
 from pykbroker.server.partitions.partition import Partition
 from wire.errors import ErrorCode
 from zk.errors import SessionExpired, ZkError

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+from pykbroker.base.machine.clock import Clock
 from pykbroker.config.broker import BrokerConfig
 from pykbroker.core.fetch_sessions import FetchSessionCache
-from pykbroker.machine.clock import Clock
 from pykbroker.server.partitions.fetch_cache import FetchCache
 from pykbroker.server.partitions.waiters import WakeupQueue
 

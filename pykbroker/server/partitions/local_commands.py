@@ -9,11 +9,11 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from pykbroker.base.machine.clock import Clock
+from pykbroker.base.machine.time_slice import TimeSlice
+from pykbroker.base.partition_ids import TopicPartition
 from pykbroker.core.cluster.image import ClusterImage
 from pykbroker.core.replication.replica_commands import StopReplica, commands_for, without_own_leadership
-from pykbroker.machine.clock import Clock
-from pykbroker.machine.time_slice import TimeSlice
-from pykbroker.partition_ids import TopicPartition
 from pykbroker.server.partitions.replica_manager import ReplicaManager
 
 

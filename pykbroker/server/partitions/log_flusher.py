@@ -40,11 +40,11 @@ from typing import Protocol
 
 import trio
 
+from pykbroker.base.machine.clock import Clock
+from pykbroker.base.machine.poller import Poller
+from pykbroker.base.machine.threads import MAX_PARALLEL_THREADS, Threads, Worker
 from pykbroker.log.flushing.flush import FlushJob
 from pykbroker.log.log import Log
-from pykbroker.machine.clock import Clock
-from pykbroker.machine.poller import Poller
-from pykbroker.machine.threads import MAX_PARALLEL_THREADS, Threads, Worker
 from pykbroker.server.partitions.disk_faults import DiskFaults
 from zk.disk_reserve import OUT_OF_SPACE
 

@@ -9,9 +9,9 @@ import errno
 
 import trio
 
+from pykbroker.base.machine.threads import Threads
 from pykbroker.log.segments.timestamp_search import TimestampOffset, TimestampSearch
 from pykbroker.log.state.epochs import NO_EPOCH
-from pykbroker.machine.threads import Threads
 from pykbroker.server.partitions.partition import Partition
 from pykbroker.server.partitions.partition_reads import NO_OFFSET
 from wire.records.batch import NO_TIMESTAMP

@@ -55,6 +55,9 @@ from functools import partial
 
 import trio
 
+from pykbroker.base.machine.clock import Clock
+from pykbroker.base.machine.threads import Threads
+from pykbroker.base.program_log import get_logger
 from pykbroker.config.topic_settings import NEVER, TopicSettings
 from pykbroker.core.cluster.image import NO_LEADER, PartitionImage
 from pykbroker.core.cluster.topics import is_internal
@@ -68,9 +71,6 @@ from pykbroker.log.batches.validate import AppendOrigin, ValidatedBatch, header_
 from pykbroker.log.log import Log, LogAppendInfo
 from pykbroker.log.segments.file_slice import FileSlice
 from pykbroker.log.state.epochs import NO_EPOCH, EpochEnd
-from pykbroker.machine.clock import Clock
-from pykbroker.machine.threads import Threads
-from pykbroker.program_log import get_logger
 from pykbroker.server.partitions.disk_faults import DiskFaults
 from pykbroker.server.partitions.log_flusher import FlushStatus
 from pykbroker.server.partitions.partition_reads import (

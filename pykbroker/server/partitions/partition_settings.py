@@ -15,10 +15,10 @@ from itertools import islice
 
 import trio
 
+from pykbroker.base.program_log import get_logger
 from pykbroker.config.broker import BrokerConfig
 from pykbroker.config.topic import resolve
 from pykbroker.config.topic_settings import NEVER, TopicSettings
-from pykbroker.program_log import get_logger
 from pykbroker.server.partitions.partition import Partition
 from wire.records.lz4_frames import is_level_ignored
 

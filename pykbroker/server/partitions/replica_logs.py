@@ -20,6 +20,9 @@ from contextlib import suppress
 
 import trio
 
+from pykbroker.base.machine.clock import Clock
+from pykbroker.base.partition_ids import TopicPartition
+from pykbroker.base.program_log import get_logger
 from pykbroker.config.topic_settings import TopicSettings
 from pykbroker.core.cluster.image import ClusterImage
 from pykbroker.core.replication.replica_commands import HostReplica
@@ -30,9 +33,6 @@ from pykbroker.log.directories.log_dir import LogDir
 from pykbroker.log.directories.log_manager import LogManager
 from pykbroker.log.log import Log
 from pykbroker.log.recovery.loader import RecoveryNeeded
-from pykbroker.machine.clock import Clock
-from pykbroker.partition_ids import TopicPartition
-from pykbroker.program_log import get_logger
 from wire.errors import ErrorCode
 
 logger = get_logger(__name__)

@@ -29,6 +29,10 @@ from weakref import WeakKeyDictionary
 import trio
 import trio.lowlevel
 
+from pykbroker.base.machine.clock import Clock
+from pykbroker.base.machine.threads import Threads
+from pykbroker.base.partition_ids import TopicPartition
+from pykbroker.base.program_log import RepetitionCounter, get_logger
 from pykbroker.config.broker import BrokerConfig
 from pykbroker.config.topic_settings import NEVER
 from pykbroker.core.cluster.image import ClusterImage, PartitionImage, TopicImage
@@ -49,10 +53,6 @@ from pykbroker.log.directories.recovery_job import RecoveryJob
 from pykbroker.log.flushing.flush import run_in_parallel
 from pykbroker.log.log import Log
 from pykbroker.log.recovery.loader import RecoveryNeeded
-from pykbroker.machine.clock import Clock
-from pykbroker.machine.threads import Threads
-from pykbroker.partition_ids import TopicPartition
-from pykbroker.program_log import RepetitionCounter, get_logger
 from pykbroker.server.partitions import yielding
 from pykbroker.server.partitions.checkpointer import Checkpointer
 from pykbroker.server.partitions.cold_reads import ColdDataLoader

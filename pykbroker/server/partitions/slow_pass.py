@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import Generic, TypeVar
 
-from pykbroker.program_log import get_logger
+from pykbroker.base.program_log import get_logger
 
 logger = get_logger(__name__)
 

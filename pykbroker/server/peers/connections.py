@@ -13,8 +13,8 @@ from pykbroker.server.peers.identity_check import ExpectedBroker
 from pykbroker.server.peers.peer import Connect, Peer
 
 if TYPE_CHECKING:
+    from pykbroker.base.machine.transport import Transport
     from pykbroker.config.inter_broker import InterBrokerListener
-    from pykbroker.machine.transport import Transport
 
 
 class PeerNetwork(Protocol):

@@ -7,11 +7,11 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
+from pykbroker.base.partition_ids import TopicIdPartition, TopicPartition
 from pykbroker.core.cluster.image import PartitionImage
 from pykbroker.core.controller.isr_changes import UNKNOWN, IsrChange
 from pykbroker.core.controller.topic_creation_rules import NewTopic
 from pykbroker.errors import ApiError
-from pykbroker.partition_ids import TopicIdPartition, TopicPartition
 from pykbroker.server.peers.eligible_tag import with_tagged_eligible
 from pykbroker.server.peers.peer import Peer, PeerRequest
 from pykbroker.server.peers.shutdown_batch_tag import batch_tag

@@ -6,12 +6,12 @@ from typing import TYPE_CHECKING
 
 import trio
 
-from pykbroker.machine.readiness import readiness
+from pykbroker.base.machine.readiness import readiness
 from pykbroker.server.peers.sasl_session import SessionStream
 
 if TYPE_CHECKING:
-    from pykbroker.machine.network import Network
-    from pykbroker.machine.transport import Transport
+    from pykbroker.base.machine.network import Network
+    from pykbroker.base.machine.transport import Transport
 
 
 class MonitoredNetwork:

@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 import trio
 
-from pykbroker.machine.transport import Buffer
+from pykbroker.base.machine.transport import Buffer
 from wire.client_protocol import ClientProtocol
 from wire.errors import ErrorCode
 from wire.messages.api_versions import ApiVersionsRequest

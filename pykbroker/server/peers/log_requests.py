@@ -7,9 +7,9 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 
+from pykbroker.base.partition_ids import TopicPartition
 from pykbroker.core.controller.log_choice import ANY_REPLICA_ID, UNKNOWN_EPOCH, LogEnd
 from pykbroker.errors import ApiError
-from pykbroker.partition_ids import TopicPartition
 from pykbroker.server.peers.peer import Peer, PeerRequest
 from wire.errors import ErrorCode
 from wire.messages.fetch import FetchRequest, FetchResponse

@@ -13,9 +13,9 @@ from typing import Generic
 
 import trio
 
-from pykbroker.machine.clock import Clock
-from pykbroker.machine.poller import Poller
-from pykbroker.machine.transport import Buffer, Transport
+from pykbroker.base.machine.clock import Clock
+from pykbroker.base.machine.poller import Poller
+from pykbroker.base.machine.transport import Buffer, Transport
 from pykbroker.server.net.connection import Connection, ProtocolError, ResponseFrame
 from pykbroker.server.net.memory_budget import MemoryBudget
 from pykbroker.server.peers.identity_check import ExpectedBroker

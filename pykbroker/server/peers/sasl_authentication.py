@@ -8,20 +8,20 @@ from typing import TYPE_CHECKING, NoReturn
 
 import trio
 
+from pykbroker.base.machine.threads import run_abandonable
 from pykbroker.config.kerberos import read_login
 from pykbroker.core.security.sasl_clients import SaslClient, ServerVerificationError
 from pykbroker.credentials.kerberos_credentials import kerberos_credentials
 from pykbroker.credentials.oauth_tokens import oauth_credentials
 from pykbroker.credentials.sasl_credentials import SaslCredentials, credentials_from_jaas
-from pykbroker.machine.threads import run_abandonable
 from pykbroker.server.peers.peer import Peer, PeerRequest, Unreachable
 from wire.messages.sasl_authenticate import SaslAuthenticateRequest, SaslAuthenticateResponse
 from wire.messages.sasl_handshake import SaslHandshakeRequest, SaslHandshakeResponse
 
 if TYPE_CHECKING:
+    from pykbroker.base.machine.threads import Threads
+    from pykbroker.base.machine.world import World
     from pykbroker.config.listener_settings import ListenerSettings
-    from pykbroker.machine.threads import Threads
-    from pykbroker.machine.world import World
 
 HANDSHAKE = PeerRequest(SaslHandshakeRequest, SaslHandshakeResponse, 1)
 AUTHENTICATE = PeerRequest(SaslAuthenticateRequest, SaslAuthenticateResponse, 1)

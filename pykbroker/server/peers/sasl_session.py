@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING
 import trio
 
 if TYPE_CHECKING:
-    from pykbroker.machine.clock import Clock
-    from pykbroker.machine.transport import Transport
+    from pykbroker.base.machine.clock import Clock
+    from pykbroker.base.machine.transport import Transport
 
 
 class SaslSession:

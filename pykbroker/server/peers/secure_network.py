@@ -13,18 +13,18 @@ from typing import TYPE_CHECKING
 
 import trio
 
+from pykbroker.base.machine.poller import Poller
+from pykbroker.base.machine.transport import Transport
+from pykbroker.base.machine.transport_stream import TransportStream
+from pykbroker.base.machine.world import World
+from pykbroker.base.tls.certificate_errors import describe_rejection
+from pykbroker.base.tls.transport import handshake
 from pykbroker.config.listener_settings import ListenerSettings
 from pykbroker.credentials.tls_settings import client_context
 from pykbroker.errors import ConfigError
-from pykbroker.machine.poller import Poller
-from pykbroker.machine.transport import Transport
-from pykbroker.machine.transport_stream import TransportStream
-from pykbroker.machine.world import World
 from pykbroker.server.peers.peer import Unreachable
 from pykbroker.server.peers.sasl_authentication import authenticate, inter_broker_credentials
 from pykbroker.server.peers.sasl_session import SaslSession, SessionStream, SessionTransport
-from pykbroker.tls.certificate_errors import describe_rejection
-from pykbroker.tls.transport import handshake
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable

@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 
+from pykbroker.base.partition_ids import TopicPartition
 from pykbroker.errors import ApiError
-from pykbroker.partition_ids import TopicPartition
 from wire.errors import ErrorCode
 
 TAG = 9661  # Kafka assigns tags from 0 upwards.

@@ -8,9 +8,9 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING
 
+from pykbroker.base.partition_ids import TopicPartition
 from pykbroker.core.transactions.commands import AddPartitions, VerifyPartitions
 from pykbroker.core.transactions.records import by_topic
-from pykbroker.partition_ids import TopicPartition
 from pykbroker.server.peers.peer import PeerRequest
 from wire.errors import ErrorCode
 from wire.messages.add_partitions_to_txn import (

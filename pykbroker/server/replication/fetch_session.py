@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
+from pykbroker.base.partition_ids import TopicIdPartition
 from pykbroker.core.fetch_sessions import NO_SESSION, next_epoch
-from pykbroker.partition_ids import TopicIdPartition
 from wire.messages.fetch import (
     FetchPartition,
     FetchRequest,

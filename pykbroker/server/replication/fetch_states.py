@@ -15,9 +15,9 @@ from dataclasses import dataclass
 from enum import Enum, auto
 from operator import attrgetter
 
+from pykbroker.base.partition_ids import TopicIdPartition
+from pykbroker.base.program_log import get_logger
 from pykbroker.errors import ApiError
-from pykbroker.partition_ids import TopicIdPartition
-from pykbroker.program_log import get_logger
 from pykbroker.server.partitions.partition import Partition
 from wire.errors import ErrorCode
 

@@ -51,6 +51,9 @@ from typing import Protocol
 
 import trio
 
+from pykbroker.base.machine.clock import Clock
+from pykbroker.base.partition_ids import TopicIdPartition
+from pykbroker.base.program_log import get_logger
 from pykbroker.core.fetch_sessions import NO_SESSION
 from pykbroker.core.replication.fetch_timing import FetchTiming
 from pykbroker.core.replication.throttle import ReplicationThrottle
@@ -58,9 +61,6 @@ from pykbroker.errors import ApiError
 from pykbroker.log.batches.batch_file import LARGE_BATCH_BYTES, BatchFile
 from pykbroker.log.log import Log
 from pykbroker.log.state.epochs import EpochEnd
-from pykbroker.machine.clock import Clock
-from pykbroker.partition_ids import TopicIdPartition
-from pykbroker.program_log import get_logger
 from pykbroker.server.cluster.crash_detection import is_refusal
 from pykbroker.server.partitions.partition import Partition
 from pykbroker.server.partitions.slow_pass import SlowPass

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable
 
 import trio
 
-from pykbroker.partition_ids import TopicIdPartition
+from pykbroker.base.partition_ids import TopicIdPartition
 from pykbroker.server.partitions.partition import Partition
 from pykbroker.server.replication.fetcher import ReplicaFetcher
 

@@ -42,10 +42,10 @@ from collections.abc import Awaitable, Callable, Sequence
 
 import trio
 
+from pykbroker.base.partition_ids import TopicPartition
+from pykbroker.base.program_log import get_logger
 from pykbroker.core.replication.in_sync_replicas import FollowerState
 from pykbroker.errors import ApiError
-from pykbroker.partition_ids import TopicPartition
-from pykbroker.program_log import get_logger
 from pykbroker.server.cluster.metadata_cache import MetadataCache
 from pykbroker.server.controller.batches import change_in_batches, needs_batches
 from pykbroker.server.partitions.partition import Partition

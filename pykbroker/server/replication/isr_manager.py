@@ -32,11 +32,11 @@ from typing import NamedTuple
 
 import trio
 
+from pykbroker.base.machine.tcp_options import DEAD_PEER_S
+from pykbroker.base.program_log import get_logger
 from pykbroker.core.cluster.image import PartitionImage
 from pykbroker.core.replication.in_sync_replicas import IsrProposal
 from pykbroker.errors import ApiError
-from pykbroker.machine.tcp_options import DEAD_PEER_S
-from pykbroker.program_log import get_logger
 from pykbroker.server.partitions.follower_tracking import (
     drop_isr_proposal,
     expire_unreachable_followers,

@@ -24,8 +24,8 @@ from collections.abc import Callable, Iterable
 
 import trio
 
-from pykbroker.machine.clock import Clock
-from pykbroker.program_log import get_logger
+from pykbroker.base.machine.clock import Clock
+from pykbroker.base.program_log import get_logger
 from pykbroker.server.partitions.partition import Partition
 from pykbroker.server.partitions.partition_reads import READ_ALL
 from pykbroker.server.partitions.roles import Role

@@ -11,15 +11,15 @@ from typing import Protocol
 
 import trio
 
+from pykbroker.base.machine.poller import Poller
+from pykbroker.base.machine.transport import Transport
+from pykbroker.base.machine.world import World
+from pykbroker.base.partition_ids import TopicPartition
 from pykbroker.config.broker import BrokerConfig
 from pykbroker.core.cluster.image import BrokerImage, ClusterImage, PartitionImage
 from pykbroker.core.controller.isr_changes import IsrChange
 from pykbroker.core.controller.partition_changes import with_newer_states
 from pykbroker.log.directories.log_manager import LogManager
-from pykbroker.machine.poller import Poller
-from pykbroker.machine.transport import Transport
-from pykbroker.machine.world import World
-from pykbroker.partition_ids import TopicPartition
 from pykbroker.server.cluster.crash_detection import offer_crash_detection
 from pykbroker.server.cluster.metadata_cache import MetadataCache
 from pykbroker.server.controller.controller import Controller

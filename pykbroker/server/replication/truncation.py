@@ -17,11 +17,11 @@ from contextlib import suppress
 
 import trio
 
+from pykbroker.base.program_log import get_logger
 from pykbroker.errors import ApiError
 from pykbroker.log.log import Log
 from pykbroker.log.segments.quarantine import Quarantine
 from pykbroker.log.state.epochs import EpochEnd, common_end
-from pykbroker.program_log import get_logger
 from pykbroker.server.partitions.partition import Partition
 from wire.errors import ErrorCode
 from wire.records.batch import HEADER_SIZE, read_header

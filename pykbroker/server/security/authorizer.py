@@ -19,6 +19,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 import trio
 
+from pykbroker.base.program_log import get_logger
 from pykbroker.core.cluster.image import EMPTY_MAP
 from pykbroker.core.cluster.stored_json import LARGE_DATA_BYTES, MalformedZnode
 from pykbroker.core.security import acl_znodes
@@ -37,7 +38,6 @@ from pykbroker.core.security.acls import (
 )
 from pykbroker.core.security.operations import ResourceType
 from pykbroker.errors import ApiError
-from pykbroker.program_log import get_logger
 from pykbroker.server.cluster.notifications import Notifications
 from pykbroker.server.cluster.pipelined import map_concurrently
 from pykbroker.server.cluster.stored_acls import patterns_with_acls
@@ -47,9 +47,9 @@ from zk.errors import BadArguments, BadVersion, MultiError, NodeExists, NoNode, 
 from zk.operations import MAX_MULTI_BYTES, Create, Delete, SetData, Step, max_size
 
 if TYPE_CHECKING:
+    from pykbroker.base.machine.world import World
     from pykbroker.config.authorizer import AuthorizerSettings
     from pykbroker.core.security.principals import Principal
-    from pykbroker.machine.world import World
     from zk.store import Store
 
 logger = get_logger(__name__)

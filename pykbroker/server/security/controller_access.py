@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING
 
 import trio
 
+from pykbroker.base.program_log import get_logger
 from pykbroker.config.authorizer import authorizer_settings
 from pykbroker.core.cluster import znodes
 from pykbroker.core.security import acl_znodes
@@ -28,15 +29,14 @@ from pykbroker.core.security.acls import (
 )
 from pykbroker.core.security.operations import AclOperation, ResourceType
 from pykbroker.core.security.scram import HASHES, make_salt, stored_credential
-from pykbroker.program_log import get_logger
 from pykbroker.server.security.enabled_mechanisms import CredentialSources, EnabledMechanisms
 from pykbroker.server.security.initial_users import SALT_BYTES, SETTING, parse_users
 from pykbroker.server.security.scram import own_user
 
 if TYPE_CHECKING:
+    from pykbroker.base.machine.world import World
     from pykbroker.config.broker import BrokerConfig
     from pykbroker.core.security.principals import Principal
-    from pykbroker.machine.world import World
     from zk.tree import Tree
 
 logger = get_logger(__name__)

@@ -17,20 +17,20 @@ from weakref import WeakValueDictionary
 
 import trio
 
+from pykbroker.base.machine.transport_stream import TransportStream
+from pykbroker.base.program_log import RepetitionCounter, get_logger
 from pykbroker.core.security.principals import ANONYMOUS, Principal
-from pykbroker.machine.transport_stream import TransportStream
-from pykbroker.program_log import RepetitionCounter, get_logger
 from pykbroker.server.net.handshakes import Handshakes
 from pykbroker.server.net.pending_connections import PendingConnections
 from pykbroker.server.net.stalls import CHECK_INTERVAL_S
 from pykbroker.server.security.controller_sasl import AccessDenied, AuthenticatedPeer, authenticate
 
 if TYPE_CHECKING:
+    from pykbroker.base.machine.network import ListeningSocket
+    from pykbroker.base.machine.poller import Poller
+    from pykbroker.base.machine.transport import Buffer, FileRegion, Transport
+    from pykbroker.base.machine.world import World
     from pykbroker.config.listeners import ListenerAddress
-    from pykbroker.machine.network import ListeningSocket
-    from pykbroker.machine.poller import Poller
-    from pykbroker.machine.transport import Buffer, FileRegion, Transport
-    from pykbroker.machine.world import World
     from pykbroker.server.net.listener_tls import ListenerTls
     from pykbroker.server.security.controller_access import ControllerAccess
     from pykbroker.server.security.enabled_mechanisms import EnabledMechanisms

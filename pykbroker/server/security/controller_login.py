@@ -22,9 +22,9 @@ from pykbroker.server.security.mechanisms import MECHANISMS
 if TYPE_CHECKING:
     from collections.abc import Awaitable
 
+    from pykbroker.base.machine.world import World
     from pykbroker.config.broker import BrokerConfig
     from pykbroker.config.kraft_quorum import QuorumPlan
-    from pykbroker.machine.world import World
     from pykbroker.server.peers.secure_network import Authenticate
 
 MECHANISM = "sasl.mechanism.controller.protocol"

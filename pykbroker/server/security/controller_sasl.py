@@ -21,9 +21,9 @@ from wire.messages.sasl_handshake import SaslHandshakeRequest, SaslHandshakeResp
 from wire.schema import Message
 
 if TYPE_CHECKING:
+    from pykbroker.base.machine.threads import Threads
     from pykbroker.config.listener_settings import ListenerSettings
     from pykbroker.core.security.principals import Principal
-    from pykbroker.machine.threads import Threads
     from pykbroker.server.security.enabled_mechanisms import EnabledMechanisms
 
 VERSION = 1  # of both requests

@@ -11,10 +11,10 @@ from typing import TYPE_CHECKING, NamedTuple
 
 import trio
 
+from pykbroker.base.machine.world import World
+from pykbroker.base.program_log import get_logger
 from pykbroker.config.listener_settings import ListenerSettings
 from pykbroker.errors import ConfigError
-from pykbroker.machine.world import World
-from pykbroker.program_log import get_logger
 from pykbroker.server.security.mechanisms import (
     MECHANISMS,
     HealthCheck,

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, NamedTuple
 import trio
 from gssapi import raw
 
+from pykbroker.base.program_log import get_logger
 from pykbroker.config.kerberos import ANY_PRINCIPAL, KerberosLogin
 from pykbroker.core.security.principals import Principal
 from pykbroker.credentials.gssapi_common import (
@@ -27,12 +28,11 @@ from pykbroker.credentials.gssapi_common import (
     principal_name,
 )
 from pykbroker.errors import shorten
-from pykbroker.program_log import get_logger
 from pykbroker.server.security.mechanisms import AsyncStep, SaslAuthenticationError, SaslSuccess
 
 if TYPE_CHECKING:
+    from pykbroker.base.machine.threads import Threads
     from pykbroker.core.security.kerberos_names import ShortNamer
-    from pykbroker.machine.threads import Threads
 
 logger = get_logger(__name__)
 

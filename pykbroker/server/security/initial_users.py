@@ -11,17 +11,17 @@ from typing import TYPE_CHECKING
 
 import trio
 
+from pykbroker.base.program_log import get_logger
 from pykbroker.config.jaas import parse_options
 from pykbroker.core.cluster.znodes import sanitize
 from pykbroker.core.security.scram import HASHES, make_salt, stored_credential
 from pykbroker.errors import ApiError, ConfigError
-from pykbroker.program_log import get_logger
 from wire.errors import ErrorCode
 
 if TYPE_CHECKING:
+    from pykbroker.base.machine.clock import Clock
+    from pykbroker.base.machine.threads import Threads
     from pykbroker.core.cluster.image import ClusterImage
-    from pykbroker.machine.clock import Clock
-    from pykbroker.machine.threads import Threads
     from pykbroker.server.controller.config_admin import ConfigAdmin
 
 logger = get_logger(__name__)

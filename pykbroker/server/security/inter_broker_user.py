@@ -12,9 +12,9 @@ from pykbroker.server.peers.secure_network import inter_broker_mechanism
 from pykbroker.server.security.scram import own_user
 
 if TYPE_CHECKING:
+    from pykbroker.base.machine.threads import Threads
     from pykbroker.config.broker import BrokerConfig
     from pykbroker.core.security.scram_users import ScramChange
-    from pykbroker.machine.threads import Threads
 
 
 async def locks_broker_out(

@@ -20,11 +20,11 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 import trio
 
-from pykbroker.program_log import get_logger
-from pykbroker.web.url_fetch import DocumentUrl, TrustFactory, fetch_document
+from pykbroker.base.program_log import get_logger
+from pykbroker.base.web.url_fetch import DocumentUrl, TrustFactory, fetch_document
 
 if TYPE_CHECKING:
-    from pykbroker.machine.world import World
+    from pykbroker.base.machine.world import World
 
 logger = get_logger(__name__)
 

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from functools import partial
 
+from pykbroker.base.machine.kerberos_replay_cache import replay_cache_problem
+from pykbroker.base.program_log import get_logger
 from pykbroker.config.kerberos import (
     ANY_PRINCIPAL,
     JAAS,
@@ -16,8 +18,6 @@ from pykbroker.config.kerberos import (
 from pykbroker.core.security.kerberos_names import ShortNamer
 from pykbroker.credentials.kerberos_library import CONFIG_FILE, load_library, require_readable
 from pykbroker.errors import ConfigError
-from pykbroker.machine.kerberos_replay_cache import replay_cache_problem
-from pykbroker.program_log import get_logger
 from pykbroker.server.security.mechanisms import (
     MECHANISMS,
     MechanismContext,

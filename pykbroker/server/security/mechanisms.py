@@ -20,10 +20,10 @@ from pykbroker.core.security.principals import Principal
 from pykbroker.errors import ConfigError
 
 if TYPE_CHECKING:
+    from pykbroker.base.machine.threads import Threads
+    from pykbroker.base.machine.world import World
     from pykbroker.config.listener_settings import ListenerSettings
     from pykbroker.core.security.tokens import TokenCredential
-    from pykbroker.machine.threads import Threads
-    from pykbroker.machine.world import World
 
 MAX_INLINE_BYTES = 8 * 1024  # A longer message is processed in a worker thread.
 

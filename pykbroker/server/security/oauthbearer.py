@@ -21,6 +21,9 @@ import re
 from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING, NamedTuple
 
+from pykbroker.base.installation.install_commands import extra_install_command
+from pykbroker.base.program_log import get_logger
+from pykbroker.base.web.url_fetch import parse_url
 from pykbroker.config.builtin_classes import JWT_VALIDATOR_HANDLERS, UNSECURED_VALIDATOR_HANDLER
 from pykbroker.config.jaas import OAUTH_MODULE, login_options
 from pykbroker.core.security import unsecured_tokens
@@ -28,8 +31,6 @@ from pykbroker.core.security.jwts import ClaimRules, InvalidToken, Jwt, parse_jw
 from pykbroker.core.security.principals import Principal
 from pykbroker.credentials.provider_tls import provider_tls
 from pykbroker.errors import ConfigError
-from pykbroker.installation.install_commands import extra_install_command
-from pykbroker.program_log import get_logger
 from pykbroker.server.security.jwks import ALGORITHMS, JwksCache, RefreshPolicy
 from pykbroker.server.security.mechanisms import (
     AsyncStep,
@@ -38,7 +39,6 @@ from pykbroker.server.security.mechanisms import (
     SaslServerFactory,
     SaslSuccess,
 )
-from pykbroker.web.url_fetch import parse_url
 
 if TYPE_CHECKING:
     from pykbroker.config.listener_settings import ListenerSettings

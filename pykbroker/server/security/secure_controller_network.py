@@ -12,10 +12,10 @@ from typing import TYPE_CHECKING
 
 import trio
 
+from pykbroker.base.machine.files import DiskFiles
+from pykbroker.base.machine.transport_stream import TransportStream
 from pykbroker.config.listener_settings import ListenerSettings
 from pykbroker.credentials.tls_settings import Stores, client_context_from, new_context
-from pykbroker.machine.files import DiskFiles
-from pykbroker.machine.transport_stream import TransportStream
 from pykbroker.server.cluster.controller_network import ControllerNetwork
 from pykbroker.server.net.certificate_reloader import CertificateReloader
 from pykbroker.server.net.listener_tls import ListenerTls
@@ -26,13 +26,13 @@ from pykbroker.server.security.controller_login import ControllerLogin
 from pykbroker.server.security.enabled_mechanisms import EnabledMechanisms
 
 if TYPE_CHECKING:
+    from pykbroker.base.machine.network import ListeningSocket
+    from pykbroker.base.machine.poller import Poller
+    from pykbroker.base.machine.transport import Transport
+    from pykbroker.base.machine.world import World
     from pykbroker.config.broker import BrokerConfig
     from pykbroker.config.kraft_quorum import QuorumPlan
     from pykbroker.config.listeners import ListenerAddress
-    from pykbroker.machine.network import ListeningSocket
-    from pykbroker.machine.poller import Poller
-    from pykbroker.machine.transport import Transport
-    from pykbroker.machine.world import World
     from zk.client_session import Connect
     from zk.tree import Tree
 

@@ -15,19 +15,19 @@ from hashlib import sha256
 
 import trio
 
+from pykbroker.base.machine.clock import Clock, random_uuid
+from pykbroker.base.program_log import get_logger
+from pykbroker.base.uuids import format_uuid
 from pykbroker.config.broker import BrokerConfig
 from pykbroker.core.cluster.stored_json import MalformedZnode
 from pykbroker.core.security import tokens
 from pykbroker.core.security.principals import Principal
 from pykbroker.core.security.tokens import DelegationToken, TokenCredential, TokenLifetimes
 from pykbroker.errors import ApiError
-from pykbroker.machine.clock import Clock, random_uuid
-from pykbroker.program_log import get_logger
 from pykbroker.server.cluster.image_loading import children
 from pykbroker.server.cluster.notifications import Notifications
 from pykbroker.server.cluster.pipelined import map_concurrently
 from pykbroker.server.cluster.unreadable_znodes import UnreadableZnodes
-from pykbroker.uuids import format_uuid
 from wire.errors import ErrorCode
 from zk.errors import BadVersion, MultiError, NoNode, ZkError
 from zk.operations import Create, Delete, SetData, Step

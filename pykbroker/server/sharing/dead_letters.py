@@ -16,6 +16,8 @@ from typing import NamedTuple
 
 import trio
 
+from pykbroker.base.machine.clock import Clock
+from pykbroker.base.machine.threads import Threads
 from pykbroker.config.broker import BrokerConfig
 from pykbroker.core.cluster.image import ClusterImage, TopicImage
 from pykbroker.core.controller.topic_creation_rules import NewTopic
@@ -23,8 +25,6 @@ from pykbroker.core.groups.share.rules import ShareSettings
 from pykbroker.core.sharing.partition import DeadLetterBatch
 from pykbroker.errors import ApiError
 from pykbroker.log.batches.validate import AppendOrigin
-from pykbroker.machine.clock import Clock
-from pykbroker.machine.threads import Threads
 from pykbroker.server.partitions.partition import Partition
 from pykbroker.server.partitions.partition_reads import READ_UNCOMMITTED
 from pykbroker.server.partitions.replica_manager import ReplicaManager

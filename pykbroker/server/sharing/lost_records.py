@@ -11,6 +11,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from pykbroker.base.program_log import get_logger
 from pykbroker.core.share_state.commands import (
     InitializeState,
     ReadResult,
@@ -22,7 +23,6 @@ from pykbroker.core.share_state.commands import (
 from pykbroker.core.share_state.records import AVAILABLE, UNKNOWN, ShareKey, StateBatch
 from pykbroker.core.sharing.in_flight import TERMINAL_STATES
 from pykbroker.log.state.epochs import UNDEFINED
-from pykbroker.program_log import get_logger
 from pykbroker.server.coordinators.share_states import ShareStatePersister
 from pykbroker.server.partitions.partition import Partition
 from wire.errors import ErrorCode

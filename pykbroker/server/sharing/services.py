@@ -10,13 +10,13 @@ from contextlib import suppress
 
 import trio
 
+from pykbroker.base.machine.clock import Clock
+from pykbroker.base.machine.threads import Threads
+from pykbroker.base.partition_ids import TopicPartition
 from pykbroker.config.broker import BrokerConfig
 from pykbroker.core.cluster.image import ClusterImage, TopicImage
 from pykbroker.core.controller.topic_creation_rules import NewTopic
 from pykbroker.errors import ApiError
-from pykbroker.machine.clock import Clock
-from pykbroker.machine.threads import Threads
-from pykbroker.partition_ids import TopicPartition
 from pykbroker.server.coordinators.share_states import ShareStateCoordinator, ShareStatePersister
 from pykbroker.server.partitions.replica_manager import ReplicaManager
 from pykbroker.server.peers.log_requests import high_watermarks

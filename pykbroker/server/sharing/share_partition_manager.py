@@ -15,6 +15,9 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 
 import trio
 
+from pykbroker.base.machine.clock import Clock
+from pykbroker.base.partition_ids import TopicIdPartition
+from pykbroker.base.program_log import get_logger
 from pykbroker.config.broker import BrokerConfig
 from pykbroker.core.cluster.image import ClusterImage
 from pykbroker.core.groups.share.rules import READ_COMMITTED, ShareRules, ShareSettings
@@ -28,9 +31,6 @@ from pykbroker.core.sharing.partition import SharePartition
 from pykbroker.core.sharing.sessions import ShareSession, ShareSessionCache, ShareSessionKey
 from pykbroker.errors import ApiError
 from pykbroker.log.segments.file_slice import FileSlice
-from pykbroker.machine.clock import Clock
-from pykbroker.partition_ids import TopicIdPartition
-from pykbroker.program_log import get_logger
 from pykbroker.server.coordinators.share_states import ShareStatePersister
 from pykbroker.server.coordinators.timers import Timers
 from pykbroker.server.net.connection import Connection

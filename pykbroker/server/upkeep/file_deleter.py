@@ -10,9 +10,9 @@ from collections.abc import Sequence
 
 import trio
 
+from pykbroker.base.machine.threads import Threads
+from pykbroker.base.program_log import get_logger
 from pykbroker.log.fencing import LogFiles
-from pykbroker.machine.threads import Threads
-from pykbroker.program_log import get_logger
 
 logger = get_logger(__name__)
 

@@ -22,17 +22,17 @@ from weakref import WeakKeyDictionary
 
 import trio
 
+from pykbroker.base.machine.threads import Threads
+from pykbroker.base.program_log import get_logger
+from pykbroker.base.text.words import pluralize
 from pykbroker.config.broker import BrokerConfig
 from pykbroker.log.directories.log_dir import LogDir
 from pykbroker.log.directories.log_manager import LogManager
 from pykbroker.log.segments.segment_shrink import SegmentShrink
-from pykbroker.machine.threads import Threads
-from pykbroker.program_log import get_logger
 from pykbroker.server.partitions.failed_log_dirs import PROBE_BYTES, directory_of, write_probe
 from pykbroker.server.partitions.partition import Partition
 from pykbroker.server.partitions.replica_manager import ReplicaManager
 from pykbroker.server.upkeep.retention import Retention
-from pykbroker.text.words import pluralize
 from zk.disk_reserve import OUT_OF_SPACE, DiskReserve
 
 logger = get_logger(__name__)

@@ -18,6 +18,9 @@ from operator import itemgetter
 
 import trio
 
+from pykbroker.base.machine.clock import Clock, ClockJumpDetector
+from pykbroker.base.machine.threads import Threads
+from pykbroker.base.program_log import get_logger
 from pykbroker.config.broker import BrokerConfig
 from pykbroker.core.cluster.image import ClusterImage
 from pykbroker.errors import StartError
@@ -32,9 +35,6 @@ from pykbroker.log.directories.log_manager import LogManager
 from pykbroker.log.fencing import LogToken
 from pykbroker.log.log import Log
 from pykbroker.log.segments.segment_swap import CleanedSegment
-from pykbroker.machine.clock import Clock, ClockJumpDetector
-from pykbroker.machine.threads import Threads
-from pykbroker.program_log import get_logger
 from pykbroker.server.partitions.partition import Partition
 from pykbroker.server.upkeep.cleaner.in_child import ChildFailed, is_worth_a_child, run_in_child
 from pykbroker.server.upkeep.cleaner.in_thread import run_in_thread

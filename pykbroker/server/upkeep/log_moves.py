@@ -13,6 +13,10 @@ from functools import partial
 
 import trio
 
+from pykbroker.base.machine.clock import Clock
+from pykbroker.base.machine.threads import Threads
+from pykbroker.base.partition_ids import TopicPartition
+from pykbroker.base.program_log import get_logger
 from pykbroker.errors import ApiError
 from pykbroker.log.directories import move_switch
 from pykbroker.log.directories.log_dir import LogDir
@@ -20,10 +24,6 @@ from pykbroker.log.directories.log_manager import LogManager
 from pykbroker.log.directories.move_copy import LogMove
 from pykbroker.log.log import Log
 from pykbroker.log.segments.quarantine import QuarantineFile
-from pykbroker.machine.clock import Clock
-from pykbroker.machine.threads import Threads
-from pykbroker.partition_ids import TopicPartition
-from pykbroker.program_log import get_logger
 from pykbroker.server.partitions.partition import Partition
 from pykbroker.server.partitions.replica_manager import ReplicaManager
 from wire.errors import ErrorCode

@@ -13,11 +13,11 @@ from contextlib import suppress
 
 import trio
 
+from pykbroker.base.machine.clock import Clock
+from pykbroker.base.machine.threads import Threads
+from pykbroker.base.program_log import get_logger
 from pykbroker.log.directories.log_manager import LogManager
 from pykbroker.log.directories.recovery_job import RecoveryJob
-from pykbroker.machine.clock import Clock
-from pykbroker.machine.threads import Threads
-from pykbroker.program_log import get_logger
 from pykbroker.server.partitions.replica_manager import ReplicaManager
 
 logger = get_logger(__name__)

@@ -13,11 +13,11 @@ import errno
 from collections.abc import Callable
 from contextlib import suppress
 
+from pykbroker.base.machine.files import Files
+from pykbroker.base.machine.threads import Threads
+from pykbroker.base.program_log import get_logger
 from pykbroker.log.directories.log_dir import LOCK, LogDir
 from pykbroker.log.directories.log_manager import LogManager
-from pykbroker.machine.files import Files
-from pykbroker.machine.threads import Threads
-from pykbroker.program_log import get_logger
 from pykbroker.server.upkeep.pauses import pause
 
 logger = get_logger(__name__)

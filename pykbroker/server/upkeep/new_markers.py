@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from contextlib import suppress
 
+from pykbroker.base.machine.files import Files
+from pykbroker.base.machine.threads import Threads
 from pykbroker.log.directories.log_manager import LogManager
 from pykbroker.log.state.damage_marker import MARKER_NAME, NEW_MARKERS_FILE
-from pykbroker.machine.files import Files
-from pykbroker.machine.threads import Threads
 from pykbroker.server.partitions.replica_manager import ReplicaManager
 from pykbroker.server.upkeep.pauses import pause
 

@@ -11,6 +11,10 @@ from contextlib import suppress
 
 import trio
 
+from pykbroker.base.machine.clock import Clock
+from pykbroker.base.machine.threads import Threads
+from pykbroker.base.machine.time_slice import TimeSlice
+from pykbroker.base.program_log import RepetitionCounter, get_logger
 from pykbroker.config.broker import BrokerConfig
 from pykbroker.log.log import DELETE_BATCH_SIZE
 from pykbroker.log.retention.decisions import (
@@ -24,10 +28,6 @@ from pykbroker.log.retention.decisions import (
 )
 from pykbroker.log.retention.timestamp_check import TimestampCheck
 from pykbroker.log.segments.segment import DELETED_SUFFIX, LogSegment
-from pykbroker.machine.clock import Clock
-from pykbroker.machine.threads import Threads
-from pykbroker.machine.time_slice import TimeSlice
-from pykbroker.program_log import RepetitionCounter, get_logger
 from pykbroker.server.partitions.partition import Partition
 from pykbroker.server.upkeep.file_deleter import FileDeleter
 from pykbroker.server.upkeep.pauses import pause

@@ -11,8 +11,8 @@ from collections.abc import Awaitable, Callable
 
 import trio
 
-from pykbroker.machine.clock import MIN_JUMP_MS, Clock, ClockJumpDetector
-from pykbroker.program_log import get_logger
+from pykbroker.base.machine.clock import MIN_JUMP_MS, Clock, ClockJumpDetector
+from pykbroker.base.program_log import get_logger
 from zk.errors import ZkError
 
 logger = get_logger(__name__)

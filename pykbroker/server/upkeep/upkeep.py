@@ -12,13 +12,13 @@ from contextlib import suppress
 
 import trio
 
+from pykbroker.base.machine.clock import Clock, ClockJumpDetector
+from pykbroker.base.machine.threads import Threads
+from pykbroker.base.program_log import get_logger
 from pykbroker.config.broker import BrokerConfig
 from pykbroker.config.topic_settings import NEVER
 from pykbroker.core.cluster.image import ClusterImage
 from pykbroker.log.directories.log_manager import LogManager
-from pykbroker.machine.clock import Clock, ClockJumpDetector
-from pykbroker.machine.threads import Threads
-from pykbroker.program_log import get_logger
 from pykbroker.server.partitions.partition import Partition
 from pykbroker.server.partitions.replica_manager import ReplicaManager
 from pykbroker.server.upkeep.file_deleter import FileDeleter

@@ -21,22 +21,22 @@ from typing import TYPE_CHECKING, NamedTuple, Protocol
 
 import trio
 
+from pykbroker.base.program_log import get_logger
+from pykbroker.base.text.words import join_first
 from pykbroker.core.cluster import znodes
 from pykbroker.core.cluster.image import BrokerImage, ClusterImage, TopicImage
 from pykbroker.log.directories import log_incarnation, metadata_copy
 from pykbroker.log.directories.log_discovery import FoundLog, compacted_topics, find_logs, topics_with_logs
 from pykbroker.log.directories.metadata_copy import ChangeCount, CopyVersion, MetadataCopy
-from pykbroker.program_log import get_logger
 from pykbroker.server.cluster import recovery_progress
 from pykbroker.server.cluster.image_loading import children
-from pykbroker.text.words import join_first
 from zk.data import KeeperState
 from zk.errors import NoNode, SessionExpired, ZkError
 
 if TYPE_CHECKING:
+    from pykbroker.base.machine.threads import Threads
     from pykbroker.core.security.acls import AclCache
     from pykbroker.log.directories.log_manager import LogManager
-    from pykbroker.machine.threads import Threads
     from pykbroker.server.cluster.broker_stores import BrokerStore
     from pykbroker.server.cluster.metadata_cache import MetadataCache
     from pykbroker.server.peers.peer import Peer

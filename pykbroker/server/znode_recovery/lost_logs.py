@@ -12,6 +12,9 @@ from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from typing import NamedTuple
 
+from pykbroker.base.partition_ids import TopicPartition
+from pykbroker.base.program_log import get_logger
+from pykbroker.base.text.words import join_first
 from pykbroker.core.cluster import znodes
 from pykbroker.core.cluster.image import BrokerImage, PartitionImage
 from pykbroker.core.controller.leader_election import incarnations_of
@@ -26,13 +29,10 @@ from pykbroker.log.directories import log_incarnation
 from pykbroker.log.directories.log_dir import FailedLogDir, start_errors
 from pykbroker.log.directories.log_incarnation import LastRun, RunComparison
 from pykbroker.log.directories.log_manager import LogManager
-from pykbroker.partition_ids import TopicPartition
-from pykbroker.program_log import get_logger
 from pykbroker.server.cluster.broker_registration import already_registered
 from pykbroker.server.cluster.cluster_writer import pack_transactions
 from pykbroker.server.cluster.image_loading import children, state_write, stored_partitions
 from pykbroker.server.cluster.pipelined import map_concurrently
-from pykbroker.text.words import join_first
 from zk.errors import BadVersion, ConnectionLoss, MultiError, NodeExists, NoNode
 from zk.operations import Step
 from zk.store import Store

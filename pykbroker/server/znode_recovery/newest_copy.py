@@ -26,8 +26,8 @@ from contextlib import asynccontextmanager, suppress
 from hashlib import blake2b
 from typing import NamedTuple, Protocol
 
+from pykbroker.base.program_log import get_logger
 from pykbroker.log.directories.metadata_copy import CopyVersion
-from pykbroker.program_log import get_logger
 from pykbroker.server.cluster.pipelined import map_concurrently
 from pykbroker.server.cluster.recovery_progress import LOCK_PATH
 from pykbroker.server.cluster.watches import OneShotWatch

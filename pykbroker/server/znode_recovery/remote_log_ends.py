@@ -13,11 +13,11 @@ from itertools import islice
 
 import trio
 
+from pykbroker.base.partition_ids import TopicPartition
+from pykbroker.base.program_log import get_logger
 from pykbroker.core.cluster import znodes
 from pykbroker.core.cluster.broker_znodes import parse_broker
 from pykbroker.core.cluster.image import BrokerImage
-from pykbroker.partition_ids import TopicPartition
-from pykbroker.program_log import get_logger
 from pykbroker.server.peers.log_requests import log_ends
 from pykbroker.server.peers.peer import Peer
 from zk.errors import NoNode

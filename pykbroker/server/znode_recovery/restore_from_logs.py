@@ -31,11 +31,11 @@ from itertools import chain
 
 import trio
 
+from pykbroker.base.partition_ids import TopicPartition
+from pykbroker.base.program_log import get_logger
 from pykbroker.core.cluster import znodes
 from pykbroker.core.controller.restored_partitions import EPOCHS_SKIPPED
 from pykbroker.log.directories.metadata_copy import CopyVersion, MetadataCopy
-from pykbroker.partition_ids import TopicPartition
-from pykbroker.program_log import get_logger
 from pykbroker.server.cluster import recovery_progress
 from pykbroker.server.cluster.image_loading import children
 from pykbroker.server.cluster.pipelined import map_concurrently

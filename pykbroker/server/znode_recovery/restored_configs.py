@@ -10,9 +10,9 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from contextlib import suppress
 
+from pykbroker.base.program_log import get_logger
 from pykbroker.core.cluster import znodes
 from pykbroker.log.directories.metadata_copy import CopyVersion
-from pykbroker.program_log import get_logger
 from pykbroker.server.cluster.cluster_writer import pack_transactions
 from pykbroker.server.cluster.image_loading import children, configured_entities, removal_steps
 from pykbroker.server.cluster.pipelined import map_concurrently

@@ -13,6 +13,8 @@ from contextlib import suppress
 from itertools import chain
 from typing import NamedTuple
 
+from pykbroker.base.partition_ids import TopicPartition
+from pykbroker.base.program_log import get_logger
 from pykbroker.core.cluster import znodes
 from pykbroker.core.cluster.image import NO_LEADER, PartitionImage
 from pykbroker.core.cluster.topics import OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC
@@ -27,8 +29,6 @@ from pykbroker.core.controller.restored_partitions import (
 )
 from pykbroker.log.directories.log_discovery import FoundLog, FoundLogs
 from pykbroker.log.directories.metadata_copy import CopyVersion, MetadataCopy
-from pykbroker.partition_ids import TopicPartition
-from pykbroker.program_log import get_logger
 from pykbroker.server.cluster.cluster_writer import pack_transactions
 from pykbroker.server.cluster.image_loading import removal_steps, stored_partitions
 from pykbroker.server.znode_recovery.stray_rounds import apply_stray_report

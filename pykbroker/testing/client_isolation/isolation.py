@@ -26,9 +26,9 @@ from typing import Any
 from pykbroker.api.bound_apis import BoundApi, Hooks, build_error_response
 from pykbroker.api.context import Context
 from pykbroker.api.eager import eager
+from pykbroker.base.machine.clock import SystemClock
 from pykbroker.errors import ApiError, shorten
 from pykbroker.log.batches.validate import header_of
-from pykbroker.machine.clock import SystemClock
 from pykbroker.server.net.connection import CONNECTION_NUMBERS
 from pykbroker.server.peers.client_ids import OBSERVER_CLIENT_ID
 from pykbroker.testing.mistakes import warn

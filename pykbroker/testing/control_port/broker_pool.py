@@ -13,13 +13,13 @@ import re
 import threading
 from collections.abc import Mapping
 
+from pykbroker.base.program_log import get_logger
+from pykbroker.base.web.web_server import HttpError
 from pykbroker.config.loading import security_warnings, validate_settings
 from pykbroker.config.startup_notes import unknown_name_warnings
-from pykbroker.program_log import get_logger
 from pykbroker.testing.arguments import stringify_settings
 from pykbroker.testing.broker import Broker
 from pykbroker.testing.security import make_security
-from pykbroker.web.web_server import HttpError
 
 logger = get_logger(__name__)
 

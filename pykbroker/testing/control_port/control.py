@@ -4,7 +4,7 @@ routes.py defines the routes. The server has its own threads, limited in number 
 the broker's event loop is blocked.
 
 A web page in a browser on the same machine can reach a loopback port. So the server rejects requests that have an
-Origin header or a foreign Host (web/host_check.py), and bodies that are not declared as JSON.
+Origin header or a foreign Host (base/web/host_check.py), and bodies that are not declared as JSON.
 """
 
 from __future__ import annotations
@@ -14,17 +14,17 @@ from urllib.parse import parse_qsl, unquote, urlsplit
 
 import trio
 
+from pykbroker.base.machine.localhost import LOCALHOST
+from pykbroker.base.program_log import get_logger
+from pykbroker.base.text.addresses import is_loopback
+from pykbroker.base.web.host_check import HostCheck
+from pykbroker.base.web.lazy_port import LazyPort
+from pykbroker.base.web.web_server import HttpError, WebHandler, WebServer
 from pykbroker.errors import ApiError, ExitCode, StartError
-from pykbroker.machine.localhost import LOCALHOST
-from pykbroker.program_log import get_logger
 from pykbroker.server.net.binding import explain_bind_error
 from pykbroker.testing.broker import HOST, Broker
 from pykbroker.testing.control_port.broker_pool import BrokerPool
 from pykbroker.testing.control_port.routes import POOL_ROUTES, ROUTES, ROUTES_WITH_ID, ControlRequest
-from pykbroker.text.addresses import is_loopback
-from pykbroker.web.host_check import HostCheck
-from pykbroker.web.lazy_port import LazyPort
-from pykbroker.web.web_server import HttpError, WebHandler, WebServer
 from wire.contents import json_default
 
 logger = get_logger(__name__)

@@ -9,8 +9,8 @@ from http.client import HTTPConnection, HTTPException
 from typing import Any, NamedTuple
 from urllib.parse import quote
 
+from pykbroker.base.text.addresses import bracket_host, parse_host_port
 from pykbroker.errors import ConfigError
-from pykbroker.text.addresses import bracket_host, parse_host_port
 
 REQUEST_TIMEOUT_S = 30.0
 

@@ -9,6 +9,15 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import ExitStack, suppress
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from pykbroker.base.machine.clock import SystemClock
+from pykbroker.base.machine.files import DiskFiles
+from pykbroker.base.machine.localhost import LOCALHOST
+from pykbroker.base.processes.ready_notification import print_status, report_ready
+from pykbroker.base.processes.service import drop_root
+from pykbroker.base.processes.this_process import exit_code_queue, raise_open_files_limit
+from pykbroker.base.program_log import get_logger
+from pykbroker.base.text.addresses import parse_host_port
+from pykbroker.base.text.variables import read_env_file
 from pykbroker.config.broker import BrokerConfig, base_setting
 from pykbroker.config.data_directory import ignored_by_git, reject_cluster_directory
 from pykbroker.config.image_variables import CONTAINER_DATA_DIR, CONTAINER_DEFAULT, ENTRY_POINT, KEEPS_DATA
@@ -17,21 +26,12 @@ from pykbroker.config.listeners import broker_listeners
 from pykbroker.config.loading import load
 from pykbroker.config.paths import DataPaths, from_data_dir
 from pykbroker.errors import ConfigError
-from pykbroker.machine.clock import SystemClock
-from pykbroker.machine.files import DiskFiles
-from pykbroker.machine.localhost import LOCALHOST
-from pykbroker.processes.ready_notification import print_status, report_ready
-from pykbroker.processes.service import drop_root
-from pykbroker.processes.this_process import exit_code_queue, raise_open_files_limit
-from pykbroker.program_log import get_logger
 from pykbroker.registry.settings import reject_security_variables
 from pykbroker.testing.broker import HOST, Broker
 from pykbroker.testing.control_port.control import ControlPort
 from pykbroker.testing.data.record_form import RecordForm
 from pykbroker.testing.kerberos_option import kerberos_security, write_client_files
 from pykbroker.testing.security import Security
-from pykbroker.text.addresses import parse_host_port
-from pykbroker.text.variables import read_env_file
 
 if TYPE_CHECKING:
     from pykbroker.assembly.broker import Broker as Server

@@ -13,10 +13,10 @@ from dataclasses import asdict
 from inspect import Parameter, getdoc, signature
 from typing import TYPE_CHECKING, Any
 
+from pykbroker.base.text.words import parse_bool
 from pykbroker.testing.fault_injection.broker_faults import BROKER_FAULTS
 from pykbroker.testing.fault_injection.faults import ActiveFault, Fault, Faults
 from pykbroker.testing.fault_injection.request_faults import REQUEST_FAULTS
-from pykbroker.text.words import parse_bool
 
 if TYPE_CHECKING:
     from pykbroker.testing.fault_injection.request_faults import RequestSelector

@@ -10,12 +10,12 @@ from collections.abc import Callable, Mapping
 from inspect import Parameter
 from typing import Any, NamedTuple
 
+from pykbroker.base.web.web_server import HttpError
 from pykbroker.testing.broker import Broker
 from pykbroker.testing.control_port import json_faults
 from pykbroker.testing.control_port.broker_pool import BrokerPool
 from pykbroker.testing.data.contents import StoredRecord
 from pykbroker.testing.requests import Filter, Request, Requests
-from pykbroker.web.web_server import HttpError
 from wire.records.json_lines import record_from_json, to_json_value
 
 MAX_REQUESTS = 1000

@@ -12,6 +12,8 @@ from collections.abc import Iterator, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
 
+from pykbroker.base.text.paths import parse_path
+from pykbroker.base.text.words import pluralize
 from pykbroker.client.errors import CommandError, print_notice
 from pykbroker.client.record_chunks import RecordChunk
 from pykbroker.client.record_files.import_options import ImportOptions, MixedTopics
@@ -23,8 +25,6 @@ from pykbroker.errors import ApiError, ExitCode, StartError
 from pykbroker.testing.data import contents
 from pykbroker.testing.data.record_form import RecordForm, partition_of_key
 from pykbroker.testing.data.reset import set_topic_config
-from pykbroker.text.paths import parse_path
-from pykbroker.text.words import pluralize
 
 if TYPE_CHECKING:
     from pykbroker.assembly.broker import Broker as Server

@@ -30,8 +30,8 @@ from pykbroker.api.named_resources import (
     topics_of,
     with_field,
 )
+from pykbroker.base.machine.transport import BUFFERS
 from pykbroker.errors import ApiError
-from pykbroker.machine.transport import BUFFERS
 from pykbroker.server.net.connection import Disconnect
 from pykbroker.testing.requests import Filter
 from wire.errors import ErrorCode

@@ -15,12 +15,12 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 import trio
 
+from pykbroker.base.program_log import get_logger
+from pykbroker.base.text.words import parse_list
 from pykbroker.config.dynamic import IN_PROCESS_STORE_HOST
-from pykbroker.program_log import get_logger
 from pykbroker.testing.broker import HOST, Broker
 from pykbroker.testing.hosting.metadata_store import MetadataStore
 from pykbroker.testing.hosting.sockets import UnpatchedNetwork, connect_ipv4
-from pykbroker.text.words import parse_list
 
 if TYPE_CHECKING:
     from pykbroker.testing.simulated.disk import MemoryDisk

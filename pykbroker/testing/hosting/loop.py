@@ -10,8 +10,8 @@ from typing import Any, TypeVar
 
 import trio
 
+from pykbroker.base.machine.daemon_thread import DaemonThread
 from pykbroker.errors import ApiError, StartError
-from pykbroker.machine.daemon_thread import DaemonThread
 from pykbroker.testing.clock import VirtualClock
 from pykbroker.testing.patches import require_real_threads, suspend_patches
 from pykbroker.testing.unpatched import getpid

@@ -12,11 +12,11 @@ from contextlib import suppress
 
 import trio
 
+from pykbroker.base.machine.clock import SystemClock
+from pykbroker.base.machine.files import DiskFiles
+from pykbroker.base.machine.network import ListeningSocket
+from pykbroker.base.machine.world import World
 from pykbroker.core.cluster.znodes import broker_path
-from pykbroker.machine.clock import SystemClock
-from pykbroker.machine.files import DiskFiles
-from pykbroker.machine.network import ListeningSocket
-from pykbroker.machine.world import World
 from pykbroker.server.cluster.broker_stores import MAX_OPERATIONS, open_database, open_errors
 from pykbroker.testing.broker import IN_MEMORY
 from pykbroker.testing.clock import VirtualClock

@@ -7,7 +7,7 @@ from typing import Any
 
 import trio
 
-from pykbroker.machine.network import SocketNetwork
+from pykbroker.base.machine.network import SocketNetwork
 from pykbroker.testing.unpatched import socket
 
 

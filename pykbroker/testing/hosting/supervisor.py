@@ -15,13 +15,13 @@ import trio
 
 from pykbroker.api.bound_apis import HandlerWrapper
 from pykbroker.assembly.broker import Broker as Server
+from pykbroker.base.machine.clock import Clock
+from pykbroker.base.machine.files import Files
+from pykbroker.base.machine.network import Network, reserve_ports
+from pykbroker.base.machine.world import World
 from pykbroker.config.broker import BrokerConfig
 from pykbroker.config.paths import DataPaths
 from pykbroker.errors import StartError
-from pykbroker.machine.clock import Clock
-from pykbroker.machine.files import Files
-from pykbroker.machine.network import Network, reserve_ports
-from pykbroker.machine.world import World
 from pykbroker.testing.hosting.sockets import UnpatchedNetwork
 from pykbroker.testing.simulated.disk import MemoryDisk
 from pykbroker.testing.simulated.failing_disk import DiskFaults, FailingFiles, SlowThreads

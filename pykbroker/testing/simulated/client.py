@@ -17,7 +17,7 @@ from pykbroker.api.served_versions import own_apis
 from wire.client_protocol import ClientProtocol
 
 if TYPE_CHECKING:
-    from pykbroker.machine.network import Network
+    from pykbroker.base.machine.network import Network
 
 BY_NAME = {api.name: api for api in own_apis(has_quorum=True)}
 MAX_FRAME_BYTES = 256 * 1024 * 1024

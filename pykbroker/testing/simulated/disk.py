@@ -18,7 +18,7 @@ from collections.abc import Callable, Mapping, Sequence
 from copy import copy, deepcopy
 from itertools import count
 
-from pykbroker.machine.files import Buffer, printable_path, replace_atomically
+from pykbroker.base.machine.files import Buffer, printable_path, replace_atomically
 from pykbroker.testing.clock import START_MS
 
 BOOT_ID = "/proc/sys/kernel/random/boot_id"

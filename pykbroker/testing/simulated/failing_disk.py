@@ -18,8 +18,8 @@ from typing import TypeVar, TypeVarTuple
 
 import trio
 
-from pykbroker.machine.files import Buffer, File, FileLock, Files
-from pykbroker.machine.threads import OnDone, ReadinessPoller, Worker
+from pykbroker.base.machine.files import Buffer, File, FileLock, Files
+from pykbroker.base.machine.threads import OnDone, ReadinessPoller, Worker
 from pykbroker.testing.simulated.disk import MemoryDisk, failure
 from pykbroker.testing.simulated.threads import InlineThreads
 

@@ -20,10 +20,10 @@ from functools import partial
 
 import trio
 
-from pykbroker.machine.clock import Clock
-from pykbroker.machine.poller import OnReady, PlainPoller, Poller, call_guarded
-from pykbroker.machine.resolver import Resolver
-from pykbroker.machine.tcp_options import DEAD_PEER_S
+from pykbroker.base.machine.clock import Clock
+from pykbroker.base.machine.poller import OnReady, PlainPoller, Poller, call_guarded
+from pykbroker.base.machine.resolver import Resolver
+from pykbroker.base.machine.tcp_options import DEAD_PEER_S
 from pykbroker.testing.simulated.alarm import Alarm
 from pykbroker.testing.simulated.sockets import (
     LOOPBACK,

@@ -16,9 +16,9 @@ from typing import TYPE_CHECKING, TypeVar
 
 import trio
 
-from pykbroker.machine.network import ListeningSocket
-from pykbroker.machine.tcp_options import DEAD_PEER_S
-from pykbroker.machine.transport import Buffer, FileRegion
+from pykbroker.base.machine.network import ListeningSocket
+from pykbroker.base.machine.tcp_options import DEAD_PEER_S
+from pykbroker.base.machine.transport import Buffer, FileRegion
 
 if TYPE_CHECKING:
     from pykbroker.testing.simulated.network import Channel, MemoryHost, MemoryPoller

@@ -8,7 +8,7 @@ from typing import TypeVar, TypeVarTuple
 
 import trio
 
-from pykbroker.machine.threads import ReadinessPoller, Worker
+from pykbroker.base.machine.threads import ReadinessPoller, Worker
 
 T = TypeVar("T")
 Arguments = TypeVarTuple("Arguments")

@@ -26,7 +26,7 @@ from typing import Any, TypeVar, TypeVarTuple
 import trio
 from trio._core import _run
 
-from pykbroker.machine.world import World
+from pykbroker.base.machine.world import World
 from pykbroker.testing.clock import VirtualClock
 from pykbroker.testing.simulated.disk import MemoryDisk
 from pykbroker.testing.simulated.network import MemoryNetwork

@@ -10,10 +10,10 @@ from typing import TYPE_CHECKING, Any
 
 import trio
 
+from pykbroker.base.machine.localhost import LOCALHOST
+from pykbroker.base.machine.network import ListeningSocket
+from pykbroker.base.machine.transport import Transport
 from pykbroker.config.dynamic import IN_PROCESS_STORE_HOST
-from pykbroker.machine.localhost import LOCALHOST
-from pykbroker.machine.network import ListeningSocket
-from pykbroker.machine.transport import Transport
 from pykbroker.testing.broker import HOST
 from pykbroker.testing.hosting.launcher import StoreNetwork
 

@@ -8,6 +8,11 @@ from collections.abc import Callable, Hashable, Mapping, Sequence
 from functools import partial
 from typing import TYPE_CHECKING
 
+from pykbroker.base.machine.clock import SystemClock
+from pykbroker.base.machine.localhost import LOCALHOST
+from pykbroker.base.machine.network import ListeningSocket
+from pykbroker.base.program_log import get_logger
+from pykbroker.base.text.words import parse_list
 from pykbroker.config.broker import BrokerConfig
 from pykbroker.containers.spec import (
     BrokerSpec,
@@ -18,10 +23,6 @@ from pykbroker.containers.spec import (
     errors_of_service,
 )
 from pykbroker.errors import ExitCode, StartError
-from pykbroker.machine.clock import SystemClock
-from pykbroker.machine.localhost import LOCALHOST
-from pykbroker.machine.network import ListeningSocket
-from pykbroker.program_log import get_logger
 from pykbroker.server.controller.startup_topics import parse_startup_topics
 from pykbroker.server.net.binding import explain_bind_error
 from pykbroker.testing.broker import HOST, MAX_RACE_HITS
@@ -33,7 +34,6 @@ from pykbroker.testing.stack.activity import Activity
 from pykbroker.testing.stack.broker import StackBroker
 from pykbroker.testing.stack.network import ContainerAddresses, ContainerClients, LoopbackNetwork, Relay
 from pykbroker.testing.stack.registry import start_registry
-from pykbroker.text.words import parse_list
 
 if TYPE_CHECKING:
     from pykbroker.races.catalog import RaceHit

@@ -7,9 +7,9 @@ from base64 import b64decode
 from collections.abc import Collection
 from contextlib import suppress
 
+from pykbroker.base.web.web_server import HttpError
 from pykbroker.core.security.scram import HASHES, credential_from_password, parse_credential
 from pykbroker.testing.stack.broker import StackBroker
-from pykbroker.web.web_server import HttpError
 
 
 class ScramUsers:

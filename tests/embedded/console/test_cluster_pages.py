@@ -7,6 +7,7 @@ from collections.abc import Iterator
 
 import pytest
 
+from pykbroker.base.web.web_server import HttpError
 from pykbroker.client.acl_requests import Acl, create_acls
 from pykbroker.client.cluster import Cluster
 from pykbroker.client.group_offsets import commit
@@ -18,7 +19,6 @@ from pykbroker.core.security.acls import ALL, DENY, PREFIXED, AclEntry, Resource
 from pykbroker.core.security.operations import ResourceType
 from pykbroker.registry.values.client import RegistryClient
 from pykbroker.testing import Broker
-from pykbroker.web.web_server import HttpError
 from tests.support.chromium import PATH, Page
 from tests.support.cli.fixtures import Run
 

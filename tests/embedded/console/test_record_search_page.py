@@ -11,6 +11,7 @@ from uuid import UUID
 
 import pytest
 
+from pykbroker.base.web.web_server import HttpError
 from pykbroker.console import client_pool, download, topic_scan
 from pykbroker.console.client_pool import ClientPool
 from pykbroker.console.listener import ConsoleListener
@@ -18,7 +19,6 @@ from pykbroker.console.routes import GET_ROUTES, ConsoleApi
 from pykbroker.registry.values.client import RegistryClient, schema_document
 from pykbroker.registry.values.serde import Serializer
 from pykbroker.testing import Broker
-from pykbroker.web.web_server import HttpError
 from tests.support.chromium import PATH, Page
 from tests.support.cli.backups import transactional_producer
 from tests.support.cli.fixtures import Run

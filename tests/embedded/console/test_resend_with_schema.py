@@ -16,12 +16,12 @@ from confluent_kafka.schema_registry.json_schema import JSONDeserializer, JSONSe
 from confluent_kafka.schema_registry.protobuf import ProtobufDeserializer, ProtobufSerializer
 from confluent_kafka.serialization import SerializationContext
 
+from pykbroker.base.web.web_server import HttpError
 from pykbroker.console.client_pool import ClientPool
 from pykbroker.console.routes import ConsoleApi
 from pykbroker.registry.schemas import parse
 from pykbroker.registry.values.client import RegistryClient, schema_document
 from pykbroker.registry.values.protobuf_data import new_message
-from pykbroker.web.web_server import HttpError
 from tests.support.json_http import request_json
 
 FIELDS = [{"name": "amount", "type": "long"}, {"name": "payee", "type": "string"}]

@@ -19,13 +19,13 @@ from aiokafka import AIOKafkaProducer
 from kafka import KafkaProducer
 from kafka.errors import TopicAuthorizationFailedError
 
+from pykbroker.base.machine.world import real_world
 from pykbroker.client.connection import make_connector
 from pykbroker.client.errors import AuthenticationFailed
 from pykbroker.client.settings import ClientSettings
 from pykbroker.config.broker import BrokerConfig
 from pykbroker.config.jaas import KERBEROS_MODULE
 from pykbroker.config.listener_settings import ListenerSettings
-from pykbroker.machine.world import real_world
 from pykbroker.server.peers.sasl_authentication import inter_broker_credentials
 from pykbroker.testing import Broker
 from pykbroker.testing.kdc import Kdc

@@ -1,4 +1,4 @@
-"""Whatever has work gets its turn within a few rounds, in any mix of clients (machine/poller.py).
+"""Whatever has work gets its turn within a few rounds, in any mix of clients (base/machine/poller.py).
 
 The real poller, listeners, connections and purgatory run on the in-memory network. Only the broker's work advances the
 clock, and a round is the work of one turn for every client.
@@ -14,10 +14,10 @@ import trio
 
 from pykbroker.api.delayed_operations import DelayedOperation
 from pykbroker.api.purgatory import DelayedRequest, Purgatory
+from pykbroker.base.machine import poller
+from pykbroker.base.machine.files import DiskFiles
 from pykbroker.config.broker import BrokerConfig
 from pykbroker.config.listener_settings import ListenerSettings
-from pykbroker.machine import poller
-from pykbroker.machine.files import DiskFiles
 from pykbroker.server.net import response_queue
 from pykbroker.server.net.connection import DELAYED
 from pykbroker.server.net.listener import Listener, ListenerLimits

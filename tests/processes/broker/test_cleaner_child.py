@@ -9,7 +9,7 @@ import pytest
 import trio
 import trio.testing
 
-from pykbroker.installation.package_stamp import package_stamp
+from pykbroker.base.installation.package_stamp import package_stamp
 from pykbroker.server.upkeep.cleaner import in_child
 from pykbroker.server.upkeep.file_deleter import FileDeleter
 from pykbroker.server.upkeep.log_cleaner import LogCleaner
@@ -23,7 +23,7 @@ CONFIG = {"cleanup.policy": "compact", "min.cleanable.dirty.ratio": "0.01", "seg
 # The child's program, which runs ACTION before its POINTth call that changes a file or sends a message.
 FAULTY_CHILD = """
 import itertools, os, signal
-from pykbroker.machine.files import DiskFile
+from pykbroker.base.machine.files import DiskFile
 from pykbroker.server.upkeep.cleaner import child
 
 calls = itertools.count(1)

@@ -22,7 +22,7 @@ CTRL_C, CTRL_BREAK, CLOSED = 0, 1, 2
 SERVES = """
 import os, sys, threading
 from pykbroker.cli import main
-from pykbroker.windows.stop_signals import handlers
+from pykbroker.base.windows.stop_signals import handlers
 
 def deliver_event():
     event = int(os.read(0, 10))

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from pathlib import Path
 
+from pykbroker.base.machine.files import DiskFiles
+from pykbroker.base.tls.dev_certificates import create_certificates
 from pykbroker.core.cluster.znodes import format_config
-from pykbroker.machine.files import DiskFiles
-from pykbroker.tls.dev_certificates import create_certificates
 from tests.support.processes.process import ServerProcess
 from tests.support.processes.socket_client import SocketClient, batch
 from wire.errors import ErrorCode

@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
+from pykbroker.base.machine.files import DiskFiles
 from pykbroker.errors import StartError
 from pykbroker.log.directories.log_manager import LogManager
-from pykbroker.machine.files import DiskFiles
 from tests.support.log.log_directories import start_log_manager
 
 
@@ -19,7 +19,7 @@ def test_lock_excludes_a_second_process(tmp_path: Path) -> None:
     path = str(tmp_path / "data")
     manager = start_log_manager(DiskFiles(), path)
     code = (
-        "import sys\nfrom pykbroker.machine.files import DiskFiles\n"
+        "import sys\nfrom pykbroker.base.machine.files import DiskFiles\n"
         "from pykbroker.log.directories.log_manager import LogManager\n"
         "from pykbroker.errors import StartError\n"
         "try:\n    LogManager.open(DiskFiles(), [sys.argv[1]])\nexcept StartError as e:\n    print(e)\n"

@@ -15,8 +15,8 @@ import pytest
 from trio.testing import MockClock
 
 from pykbroker.assembly.late_imports import import_codecs, import_remaining
+from pykbroker.base.processes.ready_notification import report_ready
 from pykbroker.errors import StartError
-from pykbroker.processes.ready_notification import report_ready
 from pykbroker.testing.simulated.threads import InlineThreads
 from pykbroker_conformance.harness.process import pass_descriptor, request_shutdown, shutdown_popen_arguments
 from tests.support.paths import ROOT
@@ -149,7 +149,7 @@ from contextlib import suppress
 from importlib import import_module
 from pykbroker.assembly.late_imports import modules
 ELSEWHERE = "backports", "compression", "wire.check"  # The last one is only for tests.
-ELSEWHERE += "pykbroker.windows", "pykbroker.machine.task_poller"  # for other systems
+ELSEWHERE += "pykbroker.base.windows", "pykbroker.base.machine.task_poller"  # for other systems
 # A broker whose settings ask for these has them since its start, and no other needs them.
 ELSEWHERE += "cryptography.hazmat.primitives.serialization", "http.client", "jwt", "jwt.algorithms"
 ELSEWHERE += "pykbroker.credentials.gssapi_client", "pykbroker.server.security.gssapi_server"

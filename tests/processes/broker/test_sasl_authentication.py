@@ -11,8 +11,8 @@ import pytest
 from confluent_kafka import Consumer, KafkaError, Producer
 from confluent_kafka.admin import AdminClient, ConfigResource
 
+from pykbroker.base.tls.dev_certificates import create_certificates
 from pykbroker.config.jaas import PLAIN_MODULE, SCRAM_MODULE
-from pykbroker.tls.dev_certificates import create_certificates
 from pykbroker_conformance.clients.drivers.asyncio_runner import run_program
 from pykbroker_conformance.harness.process import free_port
 from tests.support.processes.process import ENVIRON, PYKBROKER, ServerProcess

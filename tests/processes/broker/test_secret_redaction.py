@@ -22,7 +22,7 @@ from confluent_kafka.admin import (
 from cryptography.hazmat.primitives.serialization import BestAvailableEncryption, load_pem_private_key, pkcs12
 from cryptography.x509 import load_pem_x509_certificate
 
-from pykbroker.tls.dev_certificates import create_certificates
+from pykbroker.base.tls.dev_certificates import create_certificates
 from tests.support.processes.process import ENVIRON, ServerProcess
 from tests.support.waiting import DEADLINE_S, eventually
 

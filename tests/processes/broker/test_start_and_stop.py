@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 import trio
 
-from pykbroker.machine.files import DiskFiles
+from pykbroker.base.machine.files import DiskFiles
 from tests.support.processes.process import ServerProcess
 from tests.support.processes.socket_client import SocketClient, batch
 from tests.support.waiting import eventually

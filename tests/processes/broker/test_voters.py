@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
+from pykbroker.base.tls import dev_certificates
 from pykbroker.config.jaas import PLAIN_MODULE
 from pykbroker.errors import ExitCode
-from pykbroker.tls import dev_certificates
 from pykbroker_conformance.harness.process import free_port
 from tests.support.processes.process import ServerProcess, start_together
 from tests.support.processes.socket_client import SocketClient, four_letter_word, produce_to_any

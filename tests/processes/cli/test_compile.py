@@ -10,9 +10,9 @@ from pathlib import Path
 
 import pytest
 
+from pykbroker.base.installation import compiling
 from pykbroker.cli.compile import compile as compile_command
 from pykbroker.errors import StartError
-from pykbroker.installation import compiling
 from wire.records import EXTENSION_SOURCES
 
 run = compile_command.callback

@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 
+from pykbroker.base.machine.files import DiskFiles
 from pykbroker.config.data_directory import ignored_by_git, reject_broker_directory, reject_cluster_directory
 from pykbroker.config.paths import DEFAULT_DATA_DIR, layout_of
 from pykbroker.errors import ExitCode
-from pykbroker.machine.files import DiskFiles
 from tests.support.processes.process import ENVIRON, PYKBROKER
 from tests.support.waiting import DEADLINE_S
 

@@ -47,7 +47,7 @@ def test_compose_file_settings_advertise_the_service_address(tmp_path: Path) -> 
 def test_control_option_defaults_to_port_9090(monkeypatch: pytest.MonkeyPatch) -> None:
     """That is also the default port of `pykbroker fault`."""
     plans: list[DevPlan] = []
-    monkeypatch.setattr("pykbroker.program_log.configure", lambda _level: None)
+    monkeypatch.setattr("pykbroker.base.program_log.configure", lambda _level: None)
     monkeypatch.setattr("pykbroker.cli.dev.run", lambda plan, _console: plans.append(plan) or 0)
     for given in (), ("--control",), ("--control", "--port", "0"), ("--control", "9191"):
         assert main(["dev", *given]) == 0

@@ -194,7 +194,9 @@ try:
 except ProcessLookupError:
     print("last line")
 """
-    patient = "from pykbroker.processes import foreground; foreground.LINGER_S = 300; import pykbroker.cli"
+    patient = (
+        "from pykbroker.base.processes import foreground; foreground.LINGER_S = 300; import pykbroker.cli"
+    )
     program = f"import subprocess, sys; subprocess.Popen([sys.executable, '-c', {child!r}])"
     command = [sys.executable, "-c", f"{patient}; pykbroker.cli.main()", "run", sys.executable, "-c", program]
     done = subprocess.run(command, capture_output=True, text=True)

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from pykbroker.processes.programs import split_command
+from pykbroker.base.processes.programs import split_command
 from pykbroker.testing import Broker
 from tests.support.kerberos import needs_kerberos
 from tests.support.processes.process import PYKBROKER

@@ -13,6 +13,7 @@ import pytest
 from docker import DockerClient
 from docker.models.containers import Container
 
+from pykbroker.base.web.web_server import HttpError
 from pykbroker.run.docker.config import Attachment
 from pykbroker.run.docker.server import Request
 from pykbroker.run.docker.session import Session
@@ -21,7 +22,6 @@ from pykbroker.run.forwarding.proxies import Proxies
 from pykbroker.run.forwarding.proxy import ProxyStream, proxy_container
 from pykbroker.run.forwarding.proxy_image import PUBLIC_IMAGE, ProxyImage, pack_python, provide_image
 from pykbroker.run.forwarding.upstream import Upstream
-from pykbroker.web.web_server import HttpError
 from tests.support.run.containers import APACHE, CONFLUENT, host_port, start
 from tests.support.run.forwarding import Run, replace_route
 from tests.support.seeds import seeded_random

@@ -261,8 +261,9 @@ def test_unused_plugin_imports_nothing(pytester: pytest.Pytester) -> None:
 
         def test_light():
             ours = {name for name in sys.modules if name.partition(".")[0] in ("pykbroker", "wire", "zk")}
-            packages = {"pykbroker", "pykbroker.installation", "pykbroker.testing"}
-            assert ours == {*packages, "pykbroker.installation.collector", "pykbroker.installation.name_clashes"} | {
+            packages = {"pykbroker", "pykbroker.base", "pykbroker.base.installation", "pykbroker.testing"}
+            helpers = {"pykbroker.base.installation.collector", "pykbroker.base.installation.name_clashes"}
+            assert ours == packages | helpers | {
                 f"pykbroker.testing.{each}" for each in ("patches", "plugin", "plugin_hooks", "plugin_resets")
             }
         """

@@ -8,7 +8,7 @@ import sys
 
 import pytest
 
-from pykbroker.installation import compiling
+from pykbroker.base.installation import compiling
 
 
 @pytest.mark.parametrize("plain", ["", "1"])

@@ -22,7 +22,7 @@ from tempfile import TemporaryDirectory
 from types import ModuleType, SimpleNamespace
 from unittest.mock import patch
 
-from pykbroker.installation import compiling
+from pykbroker.base.installation import compiling
 from tests.support.wire.frame_mutations import mutate_frame
 from wire.records import key_offsets, parsing
 from wire.records.batch import (

@@ -9,7 +9,7 @@ import sys
 import tempfile
 from pathlib import Path
 
-from pykbroker.tls.dev_certificates import create_certificates
+from pykbroker.base.tls.dev_certificates import create_certificates
 from pykbroker_conformance.harness.process import free_port
 from tests.support.processes.doc_examples import DOCS, blocks
 from tests.support.processes.procedures import matches, numbered_steps, steps_of

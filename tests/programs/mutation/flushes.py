@@ -13,8 +13,8 @@ from typing import Any
 from pykbroker.testing.simulated.disk import MemoryDisk
 from tests.support.paths import ROOT
 
-# The code that stores a server's data. The simulated disk replaces everything else in machine/files.py.
-SOURCES = "pykbroker/log/**/*.py", "pykbroker/server/**/*.py", "pykbroker/machine/files.py", "zk/**/*.py"
+# The code that stores a server's data. The simulated disk replaces everything else in base/machine/files.py.
+SOURCES = "pykbroker/log/**/*.py", "pykbroker/server/**/*.py", "pykbroker/base/machine/files.py", "zk/**/*.py"
 FLUSHING_METHODS = "fsync", "sync_directory", "atomic_write"
 
 

@@ -27,6 +27,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from pykbroker.assembly.broker import Broker
+from pykbroker.base.partition_ids import TopicPartition
 from pykbroker.errors import StartError
 from pykbroker.log.checkpoints import (
     CLEAN_SHUTDOWN,
@@ -39,7 +40,6 @@ from pykbroker.log.directories.log_incarnation import read_incarnation, read_run
 from pykbroker.log.directories.log_manager import LogManager
 from pykbroker.log.directories.offset_checkpoints import OffsetCheckpointFile
 from pykbroker.log.log import Log
-from pykbroker.partition_ids import TopicPartition
 from pykbroker.server.partitions.partition import Partition
 from pykbroker.testing.simulated.disk import MemoryDisk
 from tests.programs.simulation.commit_check import topic_id_of

@@ -15,7 +15,7 @@ from unittest.mock import patch
 import trio
 
 from pykbroker.api import context
-from pykbroker.machine.time_slice import TimeSlice
+from pykbroker.base.machine.time_slice import TimeSlice
 
 # The value of each constant, and the modules in `pykbroker` that define or import it.
 LIMITS: dict[str, tuple[int, tuple[str, ...]]] = {

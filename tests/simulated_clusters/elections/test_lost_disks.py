@@ -7,10 +7,10 @@ import errno
 import pytest
 import trio
 
+from pykbroker.base.machine.files import move_directory
 from pykbroker.config.paths import DataPaths
 from pykbroker.core.cluster.image import PartitionImage
 from pykbroker.errors import StartError
-from pykbroker.machine.files import move_directory
 from pykbroker.testing.simulated.disk import MemoryDisk
 from pykbroker.testing.simulated.world import MemoryWorld
 from tests.support.world.admin import create_topic_on

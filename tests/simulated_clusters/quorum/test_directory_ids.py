@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 import trio
 
-from pykbroker.machine.world import real_world
+from pykbroker.base.machine.world import real_world
 from tests.support.zk.simulated_ensemble import Ensemble, Server, with_ensemble
 from zk.ensemble.directory_id import DirectoryId
 from zk.ensemble.voter_set import VOTERS_PATH, parse_voter_set, read_voter_set

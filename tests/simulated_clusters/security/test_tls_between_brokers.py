@@ -8,11 +8,11 @@ import pytest
 import trio
 import trustme
 
+from pykbroker.base.machine.files import DiskFiles
 from pykbroker.config.broker import BrokerConfig
 from pykbroker.config.inter_broker import InterBrokerListener, inter_broker_listener
 from pykbroker.config.listener_settings import ListenerSettings
 from pykbroker.errors import ConfigError
-from pykbroker.machine.files import DiskFiles
 from pykbroker.server.net.listener_tls import ListenerTls
 from pykbroker.server.peers.peer import Unreachable
 from pykbroker.server.peers.secure_network import SecureNetwork

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
+from pykbroker.base.partition_ids import TopicIdPartition
 from pykbroker.core.groups.commands import GroupHeartbeatResult
 from pykbroker.core.groups.share.commands import (
     DeletePartitionState,
@@ -14,7 +15,6 @@ from pykbroker.core.groups.share.commands import (
     ShareGroupDescription,
     ShareHeartbeat,
 )
-from pykbroker.partition_ids import TopicIdPartition
 from tests.support.core.group_driver import GROUP, TopicAwareDriver
 from wire.errors import ErrorCode
 

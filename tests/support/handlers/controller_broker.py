@@ -9,14 +9,14 @@ from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
+from pykbroker.base.machine.files import DiskFiles
+from pykbroker.base.machine.network import SocketNetwork
 from pykbroker.config.broker import BrokerConfig
 from pykbroker.core.cluster import znodes
 from pykbroker.core.cluster.broker_znodes import format_broker
 from pykbroker.core.cluster.image import BrokerImage, ClusterImage, Endpoint, TopicImage
 from pykbroker.core.controller.topic_creation_rules import NewTopic
 from pykbroker.errors import ApiError
-from pykbroker.machine.files import DiskFiles
-from pykbroker.machine.network import SocketNetwork
 from pykbroker.server.cluster import broker_registration
 from pykbroker.server.cluster.metadata_cache import MetadataCache, Subscriber
 from pykbroker.server.controller.controller import Controller

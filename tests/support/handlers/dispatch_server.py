@@ -9,7 +9,7 @@ from types import SimpleNamespace
 from typing import Any
 
 from pykbroker.api.dispatch import Dispatcher
-from pykbroker.machine.network import SocketNetwork
+from pykbroker.base.machine.network import SocketNetwork
 from pykbroker.server.net.connection import ProtocolError
 from tests.support.handlers.handler_client import FakeConnection, encode_request
 from tests.support.handlers.storage_broker import StorageBroker, topic, topic_id

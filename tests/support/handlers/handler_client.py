@@ -24,10 +24,10 @@ from pykbroker.api.delayed_operations import DelayedOperation
 from pykbroker.api.dispatch import error_response
 from pykbroker.api.eager import start
 from pykbroker.api.served_versions import APIS, Api
+from pykbroker.base.machine.network import SocketNetwork
+from pykbroker.base.machine.threads import WorkerThreads
 from pykbroker.core.security.principals import ANONYMOUS, Principal
 from pykbroker.errors import ApiError
-from pykbroker.machine.network import SocketNetwork
-from pykbroker.machine.threads import WorkerThreads
 from pykbroker.server.net.memory_budget import MemoryAccount, MemoryBudget
 from tests.support.clocks import CountingClock
 from wire.headers import build_request_header, parse_request_header, parse_response_header

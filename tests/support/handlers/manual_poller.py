@@ -1,6 +1,6 @@
 """A poller for connections whose turns the test gives."""
 
-from pykbroker.machine.poller import PlainPoller
+from pykbroker.base.machine.poller import PlainPoller
 
 
 class ManualPoller(PlainPoller):

@@ -7,7 +7,7 @@ import struct
 from collections.abc import Sequence
 from typing import Any
 
-from pykbroker.machine.transport import Buffer, FileRegion
+from pykbroker.base.machine.transport import Buffer, FileRegion
 from pykbroker.server.net.connection import Connection, ProtocolError
 from pykbroker.server.net.memory_budget import MemoryBudget
 from tests.support.clocks import SteppingClock

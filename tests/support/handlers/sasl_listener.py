@@ -11,13 +11,13 @@ from types import SimpleNamespace
 from typing import Any, cast
 
 from pykbroker.api.authentication import SaslServerAuthenticator
+from pykbroker.base.machine.threads import Threads, WorkerThreads
 from pykbroker.config.broker import BrokerConfig
 from pykbroker.core.cluster.image import ClusterImage
 from pykbroker.core.cluster.znodes import sanitize
 from pykbroker.core.security.sasl_clients import PlainClient, SaslClient, ScramClient
 from pykbroker.core.security.scram import stored_credential
 from pykbroker.core.security.tokens import TokenCredential
-from pykbroker.machine.threads import Threads, WorkerThreads
 from pykbroker.server.cluster.metadata_cache import MetadataCache
 from pykbroker.server.net.connection import Connection
 from pykbroker.server.net.memory_budget import MemoryBudget

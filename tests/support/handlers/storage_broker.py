@@ -13,15 +13,15 @@ from typing import Any
 import pytest
 import trio
 
+from pykbroker.base.machine.files import Buffer, DiskFile, DiskFiles
+from pykbroker.base.machine.network import SocketNetwork
+from pykbroker.base.machine.threads import Threads, WorkerThreads
 from pykbroker.config.broker import BrokerConfig
 from pykbroker.core.cluster.image import BrokerImage, ClusterImage, Endpoint, PartitionImage, TopicImage
 from pykbroker.core.replication.replica_commands import commands_for
 from pykbroker.errors import ApiError
 from pykbroker.log.batches.validate import AppendOrigin
 from pykbroker.log.directories.log_manager import LogManager
-from pykbroker.machine.files import Buffer, DiskFile, DiskFiles
-from pykbroker.machine.network import SocketNetwork
-from pykbroker.machine.threads import Threads, WorkerThreads
 from pykbroker.server.cluster.image_loading import deletion_of
 from pykbroker.server.cluster.metadata_cache import MetadataCache
 from pykbroker.server.partitions.fetch_manager import FetchManager

@@ -11,10 +11,10 @@ from typing import Any
 import trio
 import trustme
 
+from pykbroker.base.machine.files import DiskFiles
 from pykbroker.config.broker import BrokerConfig
 from pykbroker.config.listener_settings import ListenerSettings
 from pykbroker.core.security.principals import Principal
-from pykbroker.machine.files import DiskFiles
 from pykbroker.server.net.listener import Listener, ListenerLimits
 from pykbroker.server.net.listener_tls import ListenerTls
 from pykbroker.server.net.memory_budget import MemoryBudget

@@ -4,7 +4,7 @@ import socket
 
 import pytest
 
-from pykbroker.machine.network import reaches_listener
+from pykbroker.base.machine.network import reaches_listener
 from tests.support.waiting import DEADLINE_S
 
 HAS_IPV6 = bool(reaches_listener("", "::1"))

@@ -9,10 +9,10 @@ import pytest
 import trio
 import trio.testing
 
-from pykbroker.machine.clock import SystemClock
-from pykbroker.machine.network import ListeningSocket, Network
-from pykbroker.machine.poller import Poller
-from pykbroker.machine.transport import Transport
+from pykbroker.base.machine.clock import SystemClock
+from pykbroker.base.machine.network import ListeningSocket, Network
+from pykbroker.base.machine.poller import Poller
+from pykbroker.base.machine.transport import Transport
 from tests.support.waiting import DEADLINE_S
 
 HOST = "127.0.0.1"

@@ -5,9 +5,9 @@ from __future__ import annotations
 import ssl
 from contextlib import suppress
 
+from pykbroker.base.machine.files import DiskFiles
 from pykbroker.config.broker import BrokerConfig
 from pykbroker.config.listener_settings import ListenerSettings
-from pykbroker.machine.files import DiskFiles
 from pykbroker.server.net.listener_tls import ListenerTls
 
 

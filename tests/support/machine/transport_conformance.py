@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from pykbroker.machine.transport import Transport
+from pykbroker.base.machine.transport import Transport
 
 
 class InMemory:

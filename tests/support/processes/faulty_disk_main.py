@@ -12,9 +12,9 @@ import sys
 from collections import Counter
 from pathlib import Path
 
+from pykbroker.base.machine import world
+from pykbroker.base.machine.files import DiskFiles
 from pykbroker.cli import main
-from pykbroker.machine import world
-from pykbroker.machine.files import DiskFiles
 from pykbroker.testing.simulated.failing_disk import FailingFiles
 
 FULL, FSYNC_FAILS, UNREADABLE = "is_full", "fsync_fails", "is_unreadable"

@@ -12,8 +12,8 @@ from typing import Any
 import trio
 import trio.testing
 
-from pykbroker.machine.clock import SystemClock
-from pykbroker.machine.files import DiskFiles
+from pykbroker.base.machine.clock import SystemClock
+from pykbroker.base.machine.files import DiskFiles
 from pykbroker.testing.simulated.disk import MemoryDisk
 from pykbroker.testing.simulated.network import MemoryNetwork
 from zk.client import ClientStore

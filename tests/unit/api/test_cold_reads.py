@@ -12,9 +12,9 @@ import trio
 import trio.testing
 
 from pykbroker.api.fetching.reading import PARTITIONS_PER_STEP
+from pykbroker.base.machine import page_cache
+from pykbroker.base.machine.files import DiskFile, DiskFiles
 from pykbroker.log.segments.segment import LogSegment
-from pykbroker.machine import page_cache
-from pykbroker.machine.files import DiskFile, DiskFiles
 from pykbroker.server.partitions import cold_reads
 from pykbroker.server.partitions.offset_lookups import MAX_TIMESTAMP
 from tests.support.handlers.fetch_requests import fetch, fetch_topic, only_partition, partitions_of

@@ -9,7 +9,7 @@ import pytest
 import trio
 from trio.testing import MockClock
 
-from pykbroker.machine.files import DiskFiles
+from pykbroker.base.machine.files import DiskFiles
 from tests.support.cost_counters import at_most_lines
 from tests.support.handlers.group_broker import TOPIC_ID, GroupClient, group_client
 from tests.support.handlers.handler_client import versions_of

@@ -11,8 +11,8 @@ from typing import Any
 import pytest
 import trio
 
+from pykbroker.base.machine.files import DiskFiles
 from pykbroker.errors import ApiError
-from pykbroker.machine.files import DiskFiles
 from pykbroker.server.cluster.producer_ids import BLOCK_SIZE, MAX_PRODUCER_ID, PATH, ProducerIdManager
 from tests.support.handlers.handler_client import HandlerClient, versions_of
 from wire.errors import ErrorCode

@@ -6,7 +6,7 @@ import pytest
 import trio
 
 from pykbroker.assembly.saturation import INTERVAL_S, warn_when_saturated
-from pykbroker.processes import process_stats
+from pykbroker.base.processes import process_stats
 from tests.support.clocks import CountingClock
 from tests.support.handlers.dispatch_server import Server, closing, metadata_frame, produce_frame
 

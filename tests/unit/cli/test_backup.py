@@ -9,13 +9,13 @@ import stat
 
 import pytest
 
+from pykbroker.base.machine.clock import SystemClock
 from pykbroker.cli.backups import backup_run, topic_copy
 from pykbroker.cli.backups.folder import BackupFolder
 from pykbroker.client import share_group_requests
 from pykbroker.client.cluster import Cluster
 from pykbroker.client.config_requests import TOPIC, alter_configs
 from pykbroker.client.record_reader import RecordReader
-from pykbroker.machine.clock import SystemClock
 from pykbroker.testing import Broker
 from tests.support.cli.backups import (
     Site,

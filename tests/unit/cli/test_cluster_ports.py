@@ -4,11 +4,11 @@ import socket
 
 import pytest
 
+from pykbroker.base.machine.network import CAN_BIND_RESERVED_PORT
+from pykbroker.base.text.addresses import parse_host_port
 from pykbroker.cli.cluster import supervisor
 from pykbroker.cli.cluster.member import ClusterPlan
-from pykbroker.machine.network import CAN_BIND_RESERVED_PORT
 from pykbroker.testing.simulated.disk import MemoryDisk
-from pykbroker.text.addresses import parse_host_port
 
 
 @pytest.mark.skipif(not CAN_BIND_RESERVED_PORT, reason="only Linux lets a server bind a reserved port")

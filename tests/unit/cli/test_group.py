@@ -13,15 +13,15 @@ import confluent_kafka
 import pytest
 from confluent_kafka import Consumer
 
+from pykbroker.base.processes.programs import quote_argument
+from pykbroker.base.text.terminal import escape_line
 from pykbroker.cli import lag
 from pykbroker.client.cluster import Cluster
 from pykbroker.client.errors import CommandError
 from pykbroker.client.group_offsets import MAX_OFFSETS_PER_COMMIT, commit
 from pykbroker.client.group_requests import MAX_GROUPS_PER_REQUEST, send_to_coordinator
 from pykbroker.client.offset_target import Target, disambiguate, parse_target
-from pykbroker.processes.programs import quote_argument
 from pykbroker.testing import Broker
-from pykbroker.text.terminal import escape_line
 from tests.support.cli.fixtures import Run
 from tests.support.cli.groups import active_consumer, create_lagging_group
 from tests.support.waiting import DEADLINE_S, eventually

@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
+from pykbroker.base.machine.files import DiskFiles
 from pykbroker.cli.server_options import ServeOptions
 from pykbroker.log.directories.log_manager import LogManager
-from pykbroker.machine.files import DiskFiles
 from tests.support.cli.fixtures import Run
 
 ID = "MkU3OEVBNTcwNTJENDM2Qg"

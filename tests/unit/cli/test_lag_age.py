@@ -5,10 +5,10 @@ from types import SimpleNamespace
 import pytest
 from confluent_kafka import Producer
 
+from pykbroker.base.text.times import format_age
 from pykbroker.client import lag_age
 from pykbroker.client.cluster import Cluster
 from pykbroker.client.group_offsets import commit
-from pykbroker.text.times import format_age
 from tests.support.waiting import DEADLINE_S, eventually
 
 NOW_MS = 1_500_000_000_000

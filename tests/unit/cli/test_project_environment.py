@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
+from pykbroker.base.installation.name_clashes import describe_clash
 from pykbroker.client import librdkafka
-from pykbroker.installation.name_clashes import describe_clash
 from tests.support.cli.fixtures import Run
 from tests.support.paths import ROOT
 

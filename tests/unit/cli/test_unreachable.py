@@ -9,9 +9,9 @@ from pathlib import Path
 
 import pytest
 
+from pykbroker.base.tls.dev_certificates import create_certificates
 from pykbroker.client.cluster import Cluster
 from pykbroker.testing import Broker
-from pykbroker.tls.dev_certificates import create_certificates
 from tests.support.cli.fixtures import Run
 from wire.messages.metadata import MetadataRequest
 

@@ -8,11 +8,11 @@ from typing import Any
 import pytest
 
 from pykbroker import cli
+from pykbroker.base.program_log import LEVELS
 from pykbroker.cli import serve
 from pykbroker.cli.cluster.member import ClusterPlan
 from pykbroker.cli.server_options import ServeOptions
 from pykbroker.errors import ConfigError
-from pykbroker.program_log import LEVELS
 
 # -- the arguments of `serve`
 

@@ -6,6 +6,7 @@ import sys
 
 import pytest
 
+from pykbroker.base.machine.clock import SystemClock
 from pykbroker.client.settings import ClientSettings
 from pykbroker.config.broker import BrokerConfig
 from pykbroker.config.file_view import FileView
@@ -15,7 +16,6 @@ from pykbroker.config.listener_settings import ListenerSettings
 from pykbroker.config.loading import load
 from pykbroker.credentials.kerberos_credentials import kerberos_credentials
 from pykbroker.errors import ConfigError
-from pykbroker.machine.clock import SystemClock
 from tests.support.handlers.sasl_listener import SaslListener
 
 KEYTAB = 'useKeyTab=true keyTab="/k" principal="kafka/b0"'

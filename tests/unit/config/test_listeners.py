@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from pykbroker.base.text.addresses import split_address
 from pykbroker.config.listeners import (
     ListenerAddress,
     parse_listeners,
@@ -11,7 +12,6 @@ from pykbroker.config.listeners import (
     security_protocol,
 )
 from pykbroker.errors import ConfigError
-from pykbroker.text.addresses import split_address
 
 
 @pytest.mark.parametrize(

@@ -6,12 +6,12 @@ from pathlib import Path
 
 import pytest
 
+from pykbroker.base.machine import network
 from pykbroker.cli.quorum_plan import plan_metadata_ports
 from pykbroker.config.kraft_quorum import INITIAL_CONTROLLERS_FILE, SERVERS, QuorumPlan, plan_quorum_role
 from pykbroker.config.loading import LoadedSettings, load
 from pykbroker.config.metadata_exposure import exposure_warnings
 from pykbroker.errors import ConfigError, ExitCode, StartError
-from pykbroker.machine import network
 
 VOTERS = "1@kafka-1:9093,0@kafka-0:9093,2@kafka-2:9093"
 ALL = "kafka-0:9093,kafka-1:9093,kafka-2:9093"

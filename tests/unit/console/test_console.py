@@ -10,6 +10,7 @@ from typing import Any
 
 import pytest
 
+from pykbroker.base.machine.clock import SystemClock
 from pykbroker.cli.dev import open_console
 from pykbroker.client import group_offsets
 from pykbroker.client.cluster import Cluster
@@ -24,7 +25,6 @@ from pykbroker.console.listener import ConsoleListener
 from pykbroker.console.routes import GET_ROUTES, ConsoleApi
 from pykbroker.console.server import PAGE_DIR
 from pykbroker.console.topic_scan import PartitionScan, TopicScan
-from pykbroker.machine.clock import SystemClock
 from pykbroker.testing import Broker
 from pykbroker.testing.control_port.broker_pool import BrokerPool
 from pykbroker.testing.control_port.dev import ConsoleAccess

@@ -9,6 +9,7 @@ from uuid import UUID
 
 import pytest
 
+from pykbroker.base.web.web_server import HttpError
 from pykbroker.client.cluster import Cluster
 from pykbroker.client.group_offsets import commit
 from pykbroker.console import download, field_filter, records, topic_scan
@@ -17,7 +18,6 @@ from pykbroker.console.routes import ConsoleApi
 from pykbroker.registry.values.client import RegistryClient, schema_document
 from pykbroker.registry.values.serde import Serializer
 from pykbroker.testing import Broker
-from pykbroker.web.web_server import HttpError
 from tests.support.cli.backups import transactional_producer
 from tests.support.waiting import DEADLINE_S
 from wire.records.json_lines import record_from_json

@@ -16,6 +16,7 @@ from urllib.parse import urlsplit
 
 import pytest
 
+from pykbroker.base.tls.dev_certificates import DevCertificates, create_certificates
 from pykbroker.client.settings import ClientSettings
 from pykbroker.errors import StartError
 from pykbroker.registry import settings as settings_module
@@ -27,7 +28,6 @@ from pykbroker.registry.settings import (
     reject_security_variables,
 )
 from pykbroker.testing import Broker
-from pykbroker.tls.dev_certificates import DevCertificates, create_certificates
 from tests.support.registry.rest_client import JSON, register, send
 from tests.support.waiting import DEADLINE_S
 

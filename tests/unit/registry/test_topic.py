@@ -6,11 +6,11 @@ import json
 
 import pytest
 
+from pykbroker.base.machine.clock import SystemClock
 from pykbroker.client.cluster import Cluster
 from pykbroker.client.config_requests import TOPIC as KIND
 from pykbroker.client.config_requests import describe_configs
 from pykbroker.client.settings import ClientSettings
-from pykbroker.machine.clock import SystemClock
 from pykbroker.registry import store_writer
 from pykbroker.registry.records import TOPIC, Version, serialize_key, serialize_value
 from pykbroker.registry.registry import ClusterAccess, HttpListener, Registry

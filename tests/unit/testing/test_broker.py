@@ -23,8 +23,8 @@ from confluent_kafka.admin import (
     ResourceType,
 )
 
+from pykbroker.base.machine.network import SocketNetwork
 from pykbroker.errors import ApiError, StartError
-from pykbroker.machine.network import SocketNetwork
 from pykbroker.testing import Broker
 from pykbroker.testing.simulated.client import Client
 from tests.support.waiting import DEADLINE_MS, DEADLINE_S

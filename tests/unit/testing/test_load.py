@@ -5,8 +5,8 @@ import json
 import pytest
 from confluent_kafka import Producer
 
+from pykbroker.base.machine.clock import SystemClock
 from pykbroker.errors import ApiError, StartError
-from pykbroker.machine.clock import SystemClock
 from pykbroker.testing import Broker
 from pykbroker.testing.data.loading import load_at_startup, read_option
 from pykbroker.testing.data.record_form import RecordForm

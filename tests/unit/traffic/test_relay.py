@@ -5,7 +5,7 @@ from __future__ import annotations
 import socket
 import threading
 
-from pykbroker.machine.clock import SystemClock
+from pykbroker.base.machine.clock import SystemClock
 from pykbroker.traffic.relay import NonBlockingSocket, Pipe, Relay
 from tests.support.traffic.sample_messages import ConversationDriver, request, response
 from wire.messages.metadata import MetadataRequest, MetadataResponse

@@ -10,7 +10,7 @@ from unittest.mock import Mock
 import pytest
 import trio
 
-from pykbroker.machine.files import DiskFiles
+from pykbroker.base.machine.files import DiskFiles
 from pykbroker.testing.simulated.disk import MemoryDisk
 from tests.support.clocks import TickingClock
 from tests.support.waiting import DEADLINE_S

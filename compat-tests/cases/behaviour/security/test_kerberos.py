@@ -9,8 +9,8 @@ from typing import Any
 
 import pytest
 
+from pykbroker.base.machine.clock import SystemClock
 from pykbroker.client.connection import tls_context
-from pykbroker.machine.clock import SystemClock
 from pykbroker_conformance.frame import Connection, Kafka, Kerberos, Setting, case
 from pykbroker_conformance.frame.sasl import REFUSED, handshake, is_authenticated, token
 from wire.messages.sasl_authenticate import SaslAuthenticateRequest

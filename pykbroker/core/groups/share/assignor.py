@@ -10,8 +10,8 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Iterable, Mapping, Sequence
 
+from pykbroker.base.partition_ids import TopicIdPartition
 from pykbroker.core.groups.part_formats import EMPTY_MAP, Assignment
-from pykbroker.partition_ids import TopicIdPartition
 
 NAME = "simple"
 

@@ -9,10 +9,10 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 from typing import NamedTuple
 
+from pykbroker.base.partition_ids import TopicIdPartition
 from pykbroker.core.coordinator_machine import Ticket
 from pykbroker.core.groups.commands import DeleteGroup, GroupHeartbeatResult, register_commands
 from pykbroker.core.groups.group_types import SHARE
-from pykbroker.partition_ids import TopicIdPartition
 from wire.errors import ErrorCode
 
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
+from pykbroker.base.partition_ids import TopicIdPartition
 from pykbroker.core.cluster.image import ClusterImage
 from pykbroker.core.groups.commands import CommitOffsets, DeleteGroup
 from pykbroker.core.groups.decision_context import DecisionContext
@@ -18,7 +19,6 @@ from pykbroker.core.groups.records import PartRecord
 from pykbroker.core.groups.share.records import STATES, ShareAssignment, StatePartitionMetadata
 from pykbroker.core.groups.share.rules import ShareRules, ShareSettings
 from pykbroker.core.groups.subscribers import SubscribedGroup
-from pykbroker.partition_ids import TopicIdPartition
 from wire.errors import ErrorCode
 
 

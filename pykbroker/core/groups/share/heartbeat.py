@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from pykbroker.base.partition_ids import TopicIdPartition
 from pykbroker.core.groups.commands import GroupHeartbeatResult
 from pykbroker.core.groups.membership import JOIN_EPOCH, LEAVE_EPOCH
 from pykbroker.core.groups.part_formats import CURRENT, MEMBER, TARGET, Subscriber
@@ -25,7 +26,6 @@ from pykbroker.core.groups.subscribers import (
     updated_subscriber,
 )
 from pykbroker.errors import ApiError
-from pykbroker.partition_ids import TopicIdPartition
 from wire.errors import ErrorCode
 
 

@@ -5,14 +5,14 @@ dialect that JSON Schema prescribes: `[\\w-.]`, `\\Q...\\E`, `(?i)` and possessi
 only scans a pattern, in linear time. Compiling thousands of them would hold the GIL for seconds.
 
 The scan finds structural errors. It accepts the escapes of both dialects, and does not check the names of Unicode classes.
-That is why it does not use text/java_patterns.py, which rejects ECMA-262's syntax and expands every Unicode class.
+That is why it does not use base/text/java_patterns.py, which rejects ECMA-262's syntax and expands every Unicode class.
 """
 
 from __future__ import annotations
 
 import re
 
-from pykbroker.text.character_sets import CONTROL_ESCAPES, POSIX, PREDEFINED_CLASSES, Ranges
+from pykbroker.base.text.character_sets import CONTROL_ESCAPES, POSIX, PREDEFINED_CLASSES, Ranges
 
 ESCAPE = r"""\\Q.*?(?:\\E|\Z) | \\[pPxuN]\{[^{}\\]{0,99}\} | \\[pPc]. | \\x[0-9a-fA-F]{2} | \\0[0-7]{0,3} | \\k<\w{1,99}>
     | \\u[dD][89abAB][0-9a-fA-F]{2}\\u[dD][c-fC-F][0-9a-fA-F]{2} | \\u[0-9a-fA-F]{4} | \\.?"""

@@ -17,12 +17,12 @@ import sys
 import threading
 from contextlib import suppress
 
+from pykbroker.base.installation.package_stamp import package_stamp
+from pykbroker.base.machine.files import DiskFiles, Files
 from pykbroker.errors import StartError
-from pykbroker.installation.package_stamp import package_stamp
 from pykbroker.log.compaction.compaction_pass import CompactionJob, PassInput, remove_pass_files
 from pykbroker.log.compaction.decisions import UncleanableError
 from pykbroker.log.fencing import LogFiles
-from pykbroker.machine.files import DiskFiles, Files
 from pykbroker.server.upkeep.cleaner import messages
 from pykbroker.server.upkeep.cleaner.throttle import throttle
 

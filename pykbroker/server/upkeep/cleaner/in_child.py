@@ -7,13 +7,13 @@ from contextlib import suppress
 
 import trio
 
+from pykbroker.base.machine.cpus import usable_cpus
+from pykbroker.base.machine.memory import usable_memory_bytes
+from pykbroker.base.machine.threads import Threads
+from pykbroker.base.processes.interpreter import python_command
+from pykbroker.base.processes.programs import NEW_PROCESS_GROUP
 from pykbroker.log.compaction.compaction_pass import PassInput, PassSummary
 from pykbroker.log.segments.segment_swap import CleanedSegment
-from pykbroker.machine.cpus import usable_cpus
-from pykbroker.machine.memory import usable_memory_bytes
-from pykbroker.machine.threads import Threads
-from pykbroker.processes.interpreter import python_command
-from pykbroker.processes.programs import NEW_PROCESS_GROUP
 from pykbroker.server.upkeep.cleaner import child, messages
 from pykbroker.server.upkeep.cleaner.running_pass import RunningPass
 

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+from pykbroker.base.machine.files import Files
+from pykbroker.base.machine.threads import Threads
 from pykbroker.log.compaction.compaction_pass import CompactionJob, PassSummary
-from pykbroker.machine.files import Files
-from pykbroker.machine.threads import Threads
 from pykbroker.server.upkeep.cleaner.running_pass import RunningPass
 from pykbroker.server.upkeep.cleaner.throttle import throttle
 

@@ -12,13 +12,13 @@ from __future__ import annotations
 import os
 from collections.abc import Callable
 
+from pykbroker.base.program_log import get_logger
 from pykbroker.core.cluster.image import BrokerImage
 from pykbroker.log.batches.batch_file import LARGE_BATCH_BYTES
 from pykbroker.log.directories import move_switch
 from pykbroker.log.directories.log_manager import LogManager
 from pykbroker.log.directories.move_copy import LogMove
 from pykbroker.log.state.damage_marker import describe_offsets
-from pykbroker.program_log import get_logger
 from pykbroker.server.upkeep.log_moves import LogMoves
 from pykbroker.server.upkeep.repair.batch_reader import BatchReader
 from pykbroker.server.upkeep.repair.sources import ReplicaSources

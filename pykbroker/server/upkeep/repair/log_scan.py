@@ -14,12 +14,12 @@ from collections.abc import Awaitable, Callable
 
 import trio
 
+from pykbroker.base.machine.world import World
+from pykbroker.base.program_log import get_logger
 from pykbroker.errors import StartError
 from pykbroker.log.fencing import LogToken
 from pykbroker.log.verification.segment_check import Finding
 from pykbroker.log.verification.verifier import LogReport, LogVerifier
-from pykbroker.machine.world import World
-from pykbroker.program_log import get_logger
 from pykbroker.server.partitions.partition import Partition
 from pykbroker.server.upkeep.repair.batch_reader import BatchReader, UnobtainableBatch
 from pykbroker.server.upkeep.repair.scan_files import REREAD_PAUSE_S, BadBlockError, ScanFiles

@@ -12,12 +12,12 @@ from weakref import WeakKeyDictionary
 
 import trio
 
+from pykbroker.base.machine.threads import Threads
+from pykbroker.base.program_log import get_logger
 from pykbroker.config.broker import BrokerConfig
 from pykbroker.core.cluster.image import ClusterImage
 from pykbroker.log.directories.log_manager import LogManager
 from pykbroker.log.segments.quarantine import list_quarantine
-from pykbroker.machine.threads import Threads
-from pykbroker.program_log import get_logger
 from pykbroker.server.partitions.partition import Partition
 from pykbroker.server.partitions.replica_manager import ReplicaManager
 from pykbroker.server.peers.connections import Peers

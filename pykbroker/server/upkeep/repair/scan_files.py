@@ -9,11 +9,11 @@ from contextlib import closing
 from functools import partial
 from typing import cast
 
+from pykbroker.base.machine.files import File
+from pykbroker.base.machine.uncached_reads import read_uncached
+from pykbroker.base.machine.world import World
 from pykbroker.log.checkpoints import META_PROPERTIES
 from pykbroker.log.fencing import LogFiles
-from pykbroker.machine.files import File
-from pykbroker.machine.uncached_reads import read_uncached
-from pykbroker.machine.world import World
 
 BUSY_FILE_MS = 60_000
 BAD_BLOCK_READS = 8

@@ -8,7 +8,7 @@ from __future__ import annotations
 import json
 from typing import NamedTuple
 
-from pykbroker.machine.files import Files
+from pykbroker.base.machine.files import Files
 
 PROGRESS_FILE = "pykbroker.scan"
 

@@ -11,12 +11,12 @@ from functools import partial
 
 import trio
 
+from pykbroker.base.machine.world import World
+from pykbroker.base.partition_ids import TopicPartition
 from pykbroker.config.broker import BrokerConfig
 from pykbroker.core.cluster.image import ClusterImage
 from pykbroker.errors import ApiError
 from pykbroker.log.directories.log_manager import LogManager
-from pykbroker.machine.world import World
-from pykbroker.partition_ids import TopicPartition
 from pykbroker.server.partitions.partition import Partition
 from pykbroker.server.partitions.replica_manager import ReplicaManager
 from pykbroker.server.peers.connections import Peers

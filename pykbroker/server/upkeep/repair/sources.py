@@ -7,9 +7,9 @@ from collections.abc import Callable
 
 import trio
 
+from pykbroker.base.machine.threads import Threads
 from pykbroker.core.cluster.image import BrokerImage, ClusterImage
 from pykbroker.errors import ApiError
-from pykbroker.machine.threads import Threads
 from pykbroker.server.partitions.partition import Partition
 from pykbroker.server.peers.connections import Peers
 from pykbroker.server.peers.log_requests import DEBUGGING_REPLICA_ID, FETCH

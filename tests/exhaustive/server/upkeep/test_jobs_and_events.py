@@ -14,9 +14,9 @@ import pytest
 import trio
 import trio.testing
 
+from pykbroker.base.machine import page_cache
 from pykbroker.errors import ApiError
 from pykbroker.log.directories import move_copy
-from pykbroker.machine import page_cache
 from pykbroker.server.coordinators import shard_replay
 from pykbroker.server.partitions import cold_reads
 from pykbroker.server.partitions.record_deletion import delete_records

@@ -17,7 +17,7 @@ from unittest.mock import patch
 
 import trio
 
-from pykbroker.machine.tcp_options import DEAD_PEER_S
+from pykbroker.base.machine.tcp_options import DEAD_PEER_S
 from pykbroker.server.peers.controller_requests import CONTROLLED_SHUTDOWN
 from pykbroker.server.peers.peer import Peer, Unreachable
 from pykbroker.testing.simulated.world import MemoryWorld

@@ -6,11 +6,11 @@ import json
 
 import pytest
 
+from pykbroker.base.uuids import format_uuid, parse_uuid
 from pykbroker.core.cluster import znodes
 from pykbroker.core.cluster.broker_znodes import format_broker, parse_broker
 from pykbroker.core.cluster.image import BrokerImage, Endpoint, PartitionImage
 from pykbroker.core.cluster.znodes import Assignment, MalformedZnode
-from pykbroker.uuids import format_uuid, parse_uuid
 
 ORDERS_ID = parse_uuid("eCjoMik0TKymiqIbJegi8g")
 

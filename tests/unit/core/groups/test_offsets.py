@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 
+from pykbroker.base.partition_ids import NO_TOPIC_ID
 from pykbroker.core.cluster.image import ClusterImage
 from pykbroker.core.coordinator_machine import ImageChanged, Producer
 from pykbroker.core.groups.commands import (
@@ -21,7 +22,6 @@ from pykbroker.core.groups.commands import (
     OffsetToCommit,
 )
 from pykbroker.core.groups.records import OffsetRecord, StoredOffset
-from pykbroker.partition_ids import NO_TOPIC_ID
 from tests.support.core.group_driver import GROUP, GroupDriver, cluster, durable, topic_id
 from wire.errors import ErrorCode
 from wire.records.record import Record, build_batch

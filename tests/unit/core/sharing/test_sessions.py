@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from pykbroker.base.partition_ids import TopicIdPartition
 from pykbroker.core.sharing.sessions import (
     FINAL_EPOCH,
     INITIAL_EPOCH,
@@ -12,7 +13,6 @@ from pykbroker.core.sharing.sessions import (
     ShareSessionKey,
 )
 from pykbroker.errors import ApiError
-from pykbroker.partition_ids import TopicIdPartition
 from wire.errors import ErrorCode
 
 A, B = ShareSessionKey("g", "a"), ShareSessionKey("g", "b")

@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 
+from pykbroker.base.machine.files import DiskFiles
 from pykbroker.errors import StartError
 from pykbroker.log.directories.log_manager import LogManager
-from pykbroker.machine.files import DiskFiles
 from pykbroker.testing.simulated.disk import MemoryDisk
 from tests.support.log.log_directories import SETTINGS, TOPIC_ID, start_log_manager, startup_error
 

@@ -13,6 +13,7 @@ from typing import Any
 
 import pytest
 
+from pykbroker.base.machine.files import DiskFiles
 from pykbroker.config.topic_settings import TopicSettings
 from pykbroker.log.directories.broker_logs import FIRST_SEGMENT
 from pykbroker.log.directories.log_manager import LogManager
@@ -20,7 +21,6 @@ from pykbroker.log.directories.log_names import parse_log_name
 from pykbroker.log.flushing.flush import FlushJob, run_in_parallel, run_sequentially
 from pykbroker.log.flushing.flush_state import MAX_SEGMENTS_PER_FLUSH
 from pykbroker.log.log import Log
-from pykbroker.machine.files import DiskFiles
 from pykbroker.testing.simulated.disk import MemoryDisk, failure
 from tests.support.log.log_directories import (
     BATCH,

@@ -6,11 +6,11 @@ from pathlib import Path
 
 import pytest
 
+from pykbroker.base.text.variables import interpolate, read_env_file
 from pykbroker.containers.planning.selection import select
 from pykbroker.errors import StartError
 from pykbroker.run.compose.document import load_project
 from pykbroker.run.compose.service import port_mappings, services_of
-from pykbroker.text.variables import interpolate, read_env_file
 from tests.support.run.compose import Load
 
 

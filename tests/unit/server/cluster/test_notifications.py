@@ -8,7 +8,7 @@ from typing import Any
 
 import trio
 
-from pykbroker.machine.clock import SystemClock
+from pykbroker.base.machine.clock import SystemClock
 from pykbroker.server.cluster.notifications import PURGE_BATCH_SIZE, Notifications
 
 PREFIX = "/config/changes/config_change_"

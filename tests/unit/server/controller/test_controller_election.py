@@ -6,8 +6,8 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
-from pykbroker.machine.clock import SystemClock
-from pykbroker.machine.files import DiskFiles
+from pykbroker.base.machine.clock import SystemClock
+from pykbroker.base.machine.files import DiskFiles
 from pykbroker.server.cluster import broker_registration, controller_election
 from zk.database import Database
 from zk.embedded import EmbeddedStore

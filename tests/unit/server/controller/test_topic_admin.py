@@ -7,11 +7,11 @@ from pathlib import Path
 import pytest
 import trio
 
+from pykbroker.base.uuids import format_uuid
 from pykbroker.core.cluster.image import TopicImage
 from pykbroker.core.controller.topic_creation_rules import NewPartitions, NewTopic
 from pykbroker.server.cluster.cluster_writer import pack_transactions
 from pykbroker.testing.simulated.disk import MemoryDisk
-from pykbroker.uuids import format_uuid
 from tests.support.handlers.controller_broker import create_topics, error_code_of, start_controller
 from wire.errors import ErrorCode
 from zk.operations import Create

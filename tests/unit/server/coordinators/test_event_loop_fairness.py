@@ -15,11 +15,11 @@ import pytest
 import trio
 from trio.testing import MockClock, wait_all_tasks_blocked
 
+from pykbroker.base.machine.time_slice import TimeSlice
 from pykbroker.core.cluster.image import ClusterImage, PartitionImage, TopicImage
 from pykbroker.core.coordinator_machine import Decision, Marker, Producer, Ticket, Timer, TransactionBatch
 from pykbroker.core.transactions.fencing import TxnMarker
 from pykbroker.errors import ApiError
-from pykbroker.machine.time_slice import TimeSlice
 from pykbroker.server.coordinators.markers import MARKERS_PER_YIELD, MAX_INLINE_MARKERS, MarkerWriter
 from pykbroker.server.coordinators.shard import (
     EFFECTS_PER_TURN,

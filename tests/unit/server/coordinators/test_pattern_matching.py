@@ -8,9 +8,9 @@ from itertools import repeat
 import pytest
 import trio
 
+from pykbroker.base.machine.clock import SystemClock
+from pykbroker.base.machine.time_slice import TimeSlice
 from pykbroker.core.patterns import compile_pattern
-from pykbroker.machine.clock import SystemClock
-from pykbroker.machine.time_slice import TimeSlice
 from pykbroker.server.coordinators.pattern_matching import (
     LARGE_BYTES,
     MAX_LARGE_PATTERNS,

@@ -10,10 +10,10 @@ import trio
 from cryptography import x509
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
+from pykbroker.base.machine.clock import SystemClock
+from pykbroker.base.machine.files import DiskFiles
 from pykbroker.config.broker import BrokerConfig
 from pykbroker.config.listener_settings import ListenerSettings
-from pykbroker.machine.clock import SystemClock
-from pykbroker.machine.files import DiskFiles
 from pykbroker.server.net.certificate_reloader import CHECK_INTERVAL_S, DAY_S, CertificateReloader
 from pykbroker.server.net.listener_tls import ListenerTls, RefusedCertificates
 from pykbroker.testing.simulated.threads import InlineThreads

@@ -16,11 +16,11 @@ import trio
 from trio.testing import wait_all_tasks_blocked
 
 from pykbroker.api.purgatory import DelayedRequest, Purgatory
+from pykbroker.base.machine.files import DiskFiles
+from pykbroker.base.machine.world import World
 from pykbroker.config.broker import BrokerConfig
 from pykbroker.config.listener_settings import ListenerSettings
 from pykbroker.config.listeners import ListenerAddress
-from pykbroker.machine.files import DiskFiles
-from pykbroker.machine.world import World
 from pykbroker.server.net import pending_connections
 from pykbroker.server.net.connection import DELAYED
 from pykbroker.server.net.listener import Listener, ListenerLimits

@@ -8,9 +8,9 @@ from urllib.parse import urlsplit
 import pytest
 from confluent_kafka.admin import AclBinding, AdminClient
 
+from pykbroker.base.machine.network import SocketNetwork
+from pykbroker.base.machine.task_poller import TaskPoller
 from pykbroker.config.loading import load
-from pykbroker.machine.network import SocketNetwork
-from pykbroker.machine.task_poller import TaskPoller
 from pykbroker.server.net.ports import Ports
 from pykbroker.testing import Broker, ControlPort
 from tests.support.machine.ipv6 import accepts_ipv6, needs_ipv6

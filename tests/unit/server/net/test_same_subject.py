@@ -8,14 +8,14 @@ import sys
 import pytest
 from cryptography import x509
 
+from pykbroker.base.machine.files import DiskFiles
+from pykbroker.base.tls.certificate_errors import describe_rejection
+from pykbroker.base.tls.keystores import load_identity, read_pem_identity
+from pykbroker.base.tls.same_subject import SameSubjectContext
 from pykbroker.config.broker import BrokerConfig
 from pykbroker.config.listener_settings import ListenerSettings
-from pykbroker.machine.files import DiskFiles
 from pykbroker.server.net.certificate_checks import handshake_error
 from pykbroker.server.net.listener_tls import ListenerTls
-from pykbroker.tls.certificate_errors import describe_rejection
-from pykbroker.tls.keystores import load_identity, read_pem_identity
-from pykbroker.tls.same_subject import SameSubjectContext
 from tests.support.certificates import IS_CA, PAST, Issued, hosts, issue
 
 NAME = "localhost"

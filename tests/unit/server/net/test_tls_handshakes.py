@@ -13,10 +13,10 @@ import pytest
 import trio
 import trustme
 
+from pykbroker.base.machine.files import DiskFiles
 from pykbroker.config.broker import BrokerConfig
 from pykbroker.config.listener_settings import ListenerSettings
 from pykbroker.core.security.principals import ANONYMOUS, Principal
-from pykbroker.machine.files import DiskFiles
 from pykbroker.server.net import pending_connections
 from pykbroker.server.net.certificate_reloader import CHECK_INTERVAL_S, CertificateReloader
 from pykbroker.server.net.connection import Connection

@@ -8,7 +8,7 @@ import pytest
 import trio
 import trio.testing
 
-from pykbroker.machine.tcp_options import DEAD_PEER_S
+from pykbroker.base.machine.tcp_options import DEAD_PEER_S
 from pykbroker.server.peers.dead_connections import MonitoredNetwork
 from pykbroker.server.peers.log_requests import FETCH
 from pykbroker.server.peers.peer import MAX_IDLE_S, Peer, Unreachable

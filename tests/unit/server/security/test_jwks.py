@@ -10,8 +10,8 @@ import trio
 from cryptography.hazmat.primitives.asymmetric import ed25519
 from jwt.algorithms import OKPAlgorithm
 
+from pykbroker.base.web.url_fetch import DocumentUrl
 from pykbroker.server.security.jwks import REFRESH_TIMEOUT_S, JwksCache, RefreshPolicy
-from pykbroker.web.url_fetch import DocumentUrl
 from tests.support.seeds import seeded_world
 
 JWKS_URL = DocumentUrl("http", "localhost", 8080, "/keys")

@@ -11,12 +11,12 @@ import pytest
 import trio
 import trio.testing
 
+from pykbroker.base.machine.world import real_world
 from pykbroker.config.broker import BrokerConfig
 from pykbroker.config.builtin_classes import UNSECURED_VALIDATOR_HANDLER
 from pykbroker.config.listener_settings import ListenerSettings
 from pykbroker.credentials.oauth_tokens import TokenClient, create_token_cache, read_token
 from pykbroker.errors import ConfigError
-from pykbroker.machine.world import real_world
 from pykbroker.server.security.mechanisms import MechanismContext
 from pykbroker.server.security.oauthbearer import prepare
 from tests.support.clocks import NOW_MS, TrioClock

@@ -13,7 +13,7 @@ import pytest
 import trio
 import trio.testing
 
-from pykbroker.machine.threads import WorkerThreads
+from pykbroker.base.machine.threads import WorkerThreads
 from pykbroker.server.partitions.record_deletion import delete_records
 from pykbroker.testing.simulated.disk import failure
 from pykbroker.testing.simulated.threads import InlineThreads

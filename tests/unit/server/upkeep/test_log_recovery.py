@@ -8,8 +8,8 @@ import threading
 import pytest
 import trio
 
+from pykbroker.base.machine.threads import WorkerThreads
 from pykbroker.log.recovery import segment_reader
-from pykbroker.machine.threads import WorkerThreads
 from pykbroker.server.upkeep.log_recovery import PROGRESS_INTERVAL_S, LogRecovery
 from tests.support.handlers.storage_broker import StorageBroker, append_batch, raised_code, topic
 from wire.errors import ErrorCode

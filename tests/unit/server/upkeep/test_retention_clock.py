@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from pykbroker.machine.clock import MIN_JUMP_MS
+from pykbroker.base.machine.clock import MIN_JUMP_MS
 from pykbroker.server.upkeep.retention_clock import COMPARE_TIMEOUT_S, RetentionClock
 from tests.support.clocks import CountingClock
 from zk.errors import SessionExpired

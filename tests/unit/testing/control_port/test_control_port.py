@@ -14,11 +14,11 @@ from click.testing import CliRunner
 from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient
 
+from pykbroker.base.web.web_server import MAX_BODY_BYTES, MAX_CONNECTIONS, MAX_HEADER_BYTES
 from pykbroker.cli.fault import fault
 from pykbroker.testing import Broker
 from pykbroker.testing.control_port import broker_pool, routes
 from pykbroker.testing.control_port.control import ControlPort
-from pykbroker.web.web_server import MAX_BODY_BYTES, MAX_CONNECTIONS, MAX_HEADER_BYTES
 from tests.support.faults.clients import control_request, send
 from tests.support.waiting import DEADLINE_S
 from wire.framing import frame
@@ -363,7 +363,7 @@ def test_response_is_sent_in_one_write(control: ControlPort) -> None:
 @pytest.fixture
 def no_idle_timeout(monkeypatch: pytest.MonkeyPatch) -> None:
     """Leave eviction as the only reason for the port to close a connection."""
-    monkeypatch.setattr("pykbroker.web.web_server.WebHandler.timeout", 2 * DEADLINE_S)
+    monkeypatch.setattr("pykbroker.base.web.web_server.WebHandler.timeout", 2 * DEADLINE_S)
 
 
 @pytest.mark.usefixtures("no_idle_timeout")
