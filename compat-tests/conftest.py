@@ -18,7 +18,7 @@ HERE = Path(__file__).parent
 
 pytest.register_assert_rewrite("pykbroker_conformance.frame", "pykbroker_conformance.cases")
 
-from pykbroker.client.settings import read_client_settings  # noqa: E402
+from pykbroker.tools.client.settings import read_client_settings  # noqa: E402
 from pykbroker_conformance.brokers import PEERS  # noqa: E402
 from pykbroker_conformance.clients import drivers  # noqa: E402
 from pykbroker_conformance.frame import known_failures, plugin, time_limits  # noqa: E402

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from pykbroker.base.text.json_text import parse_json
-from pykbroker.client.settings import ClientSettings
+from pykbroker.tools.client.settings import ClientSettings
 from pykbroker_conformance.frame.connection import Connection, Connector, InvalidResponse
 from pykbroker_conformance.frame.exchanges import Trace
 from pykbroker_conformance.frame.report.rerun import without_secrets

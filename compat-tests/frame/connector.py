@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from pykbroker.client.connection import make_connector
-from pykbroker.client.settings import ClientSettings, read_client_settings
+from pykbroker.tools.client.connection import make_connector
+from pykbroker.tools.client.settings import ClientSettings, read_client_settings
 from pykbroker_conformance.frame.connection import Connector
 
 

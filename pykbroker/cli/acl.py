@@ -7,18 +7,6 @@ from pykbroker.cli.client_options import CLUSTER, OUTPUT, YES, Cluster, confirm,
 from pykbroker.cli.command_tree import command_group
 from pykbroker.cli.options import Options, argument, flag, option, options
 from pykbroker.cli.tables import print_line, print_rows
-from pykbroker.client.acl_requests import (
-    CLUSTER_NAME,
-    OPERATIONS,
-    PERMISSIONS,
-    Acl,
-    acl_row,
-    create_acls,
-    delete_acls,
-    describe_acls,
-)
-from pykbroker.client.errors import CommandError
-from pykbroker.client.settings import read_client_settings
 from pykbroker.core.security.acls import (
     ANY,
     LITERAL,
@@ -31,6 +19,18 @@ from pykbroker.core.security.acls import (
 )
 from pykbroker.core.security.operations import SUPPORTED_OPERATIONS, AclOperation, ResourceType
 from pykbroker.core.security.quota_entities import is_address
+from pykbroker.tools.client.acl_requests import (
+    CLUSTER_NAME,
+    OPERATIONS,
+    PERMISSIONS,
+    Acl,
+    acl_row,
+    create_acls,
+    delete_acls,
+    describe_acls,
+)
+from pykbroker.tools.client.errors import CommandError
+from pykbroker.tools.client.settings import read_client_settings
 
 OPERATION_NAMES = ["all", *(each.name.lower().replace("_", "-") for each in AclOperation)]
 ACLS_PER_REQUEST = 1000  # A KRaft controller rejects a request that writes more than 10,000 records.

@@ -12,9 +12,9 @@ from pykbroker.cli.client_options import CLUSTER, Cluster
 from pykbroker.cli.command_tree import command
 from pykbroker.cli.options import argument, option
 from pykbroker.cli.progress import Progress
-from pykbroker.client.errors import CommandError, print_notice
-from pykbroker.client.read_ends import TRANSACTION_WAIT_MS
-from pykbroker.client.record_files.atomic_files import reporting_file_errors
+from pykbroker.tools.client.errors import CommandError, print_notice
+from pykbroker.tools.client.read_ends import TRANSACTION_WAIT_MS
+from pykbroker.tools.client.record_files.atomic_files import reporting_file_errors
 
 FIRST_RUN_NOTICE = (
     "No client can read SCRAM credentials, so the backup has no users. It also cannot notice the topics and groups that"

@@ -19,12 +19,12 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from pykbroker.cli.options import flag, option, options
-from pykbroker.client import cluster
-from pykbroker.client.errors import CommandError
-from pykbroker.client.settings import ClientSettings, read_client_settings
+from pykbroker.tools.client import cluster
+from pykbroker.tools.client.errors import CommandError
+from pykbroker.tools.client.settings import ClientSettings, read_client_settings
 
 if TYPE_CHECKING:
-    from pykbroker.client.cluster import Cluster as Cluster
+    from pykbroker.tools.client.cluster import Cluster as Cluster
 else:
     Cluster = object  # Only annotations use it here, and importing it takes longer than --help.
 

@@ -12,9 +12,9 @@ from pykbroker.cli.command_tree import command_group
 from pykbroker.cli.options import Options, argument, flag, option, options
 from pykbroker.cli.setting_changes import review_settings
 from pykbroker.cli.tables import print_line, print_rows
-from pykbroker.client.config_requests import BROKER, RESOURCE_TYPES, alter_configs, describe_configs
-from pykbroker.client.errors import CommandError, print_notice
-from pykbroker.client.quota_requests import ENTITY_TYPES, Entity, alter_quotas, quota_rows
+from pykbroker.tools.client.config_requests import BROKER, RESOURCE_TYPES, alter_configs, describe_configs
+from pykbroker.tools.client.errors import CommandError, print_notice
+from pykbroker.tools.client.quota_requests import ENTITY_TYPES, Entity, alter_quotas, quota_rows
 
 SETTING_KINDS = ("topic", "broker", "group", "client-metrics")
 QUOTA_KINDS = ("user", "client", "ip")

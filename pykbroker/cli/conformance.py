@@ -14,8 +14,8 @@ from pykbroker.base.installation.install_commands import extra_install_command
 from pykbroker.cli.command_tree import command
 from pykbroker.cli.options import options
 from pykbroker.cli.suite_plan import SuitePlan, check_mode, check_start_syntax
-from pykbroker.client.errors import CommandError
 from pykbroker.errors import ExitCode
+from pykbroker.tools.client.errors import CommandError
 
 REQUIRED_PACKAGES = "pytest", "pytest_timeout", "xdist", "jinja2"
 """The packages of the `conformance` extra."""

@@ -9,10 +9,10 @@ from pykbroker.cli.client_options import connection_options
 from pykbroker.cli.command_tree import command
 from pykbroker.cli.decoded_records import registry_client, schema_registry
 from pykbroker.cli.options import flag, option
-from pykbroker.client.settings import ClientSettings
-from pykbroker.console.client_pool import ClientPool
-from pykbroker.console.listener import ConsoleListener
-from pykbroker.console.routes import ConsoleApi
+from pykbroker.tools.client.settings import ClientSettings
+from pykbroker.tools.console.client_pool import ClientPool
+from pykbroker.tools.console.listener import ConsoleListener
+from pykbroker.tools.console.routes import ConsoleApi
 
 
 @command(

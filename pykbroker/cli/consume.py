@@ -19,22 +19,22 @@ from pykbroker.cli.client_options import CLUSTER, Cluster
 from pykbroker.cli.command_tree import command
 from pykbroker.cli.decoded_records import decoded_fields, decoded_text, registry_client, schema_registry
 from pykbroker.cli.options import argument, flag, option
-from pykbroker.client import TopicPartition
-from pykbroker.client.errors import CommandError, print_notice
-from pykbroker.client.offset_target import parse_target, resolve_target
-from pykbroker.client.read_ends import TRANSACTION_WAIT_MS, readable_ends, require_reached, stable_ends
-from pykbroker.client.record_receiver import (
+from pykbroker.tools.client import TopicPartition
+from pykbroker.tools.client.errors import CommandError, print_notice
+from pykbroker.tools.client.offset_target import parse_target, resolve_target
+from pykbroker.tools.client.read_ends import TRANSACTION_WAIT_MS, readable_ends, require_reached, stable_ends
+from pykbroker.tools.client.record_receiver import (
     ConsumedRecord,
     StandaloneReceiver,
     TopicSubscription,
     partition_runs,
 )
-from pykbroker.client.topic_lookup import partitions_by_key, require_topics, select_partitions
+from pykbroker.tools.client.topic_lookup import partitions_by_key, require_topics, select_partitions
 from wire.records import json_lines
 from wire.records.record import Record
 
 if TYPE_CHECKING:
-    from pykbroker.registry.values.client import RegistryClient
+    from pykbroker.tools.registry.values.client import RegistryClient
 
 Offsets = Mapping[TopicPartition, int]
 

@@ -7,10 +7,10 @@ from typing import TYPE_CHECKING, Any
 
 from pykbroker.base.text.terminal import CONTROL_CHARACTERS, escape_line
 from pykbroker.cli.options import option
-from pykbroker.client.errors import CommandError
-from pykbroker.registry.values.client import RegistryClient
-from pykbroker.registry.values.exact_json import to_json
-from pykbroker.registry.values.serde import deserialize
+from pykbroker.tools.client.errors import CommandError
+from pykbroker.tools.registry.values.client import RegistryClient
+from pykbroker.tools.registry.values.exact_json import to_json
+from pykbroker.tools.registry.values.serde import deserialize
 
 if TYPE_CHECKING:
     Headers = Sequence[tuple[str, bytes | None]]

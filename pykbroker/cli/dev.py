@@ -27,15 +27,15 @@ from pykbroker.cli.server_options import (
     reject_with_compose,
     with_emulation,
 )
-from pykbroker.console.listener import DEFAULT_PORT, ConsoleListener
 from pykbroker.errors import StartError
 from pykbroker.testing.broker import HOST
 from pykbroker.testing.control_port.dev import ConsoleAccess, DevPlan, run
+from pykbroker.tools.console.listener import DEFAULT_PORT, ConsoleListener
 
 if TYPE_CHECKING:
-    from pykbroker.console.routes import ConsoleApi
     from pykbroker.testing.broker import Broker
     from pykbroker.testing.control_port.broker_pool import BrokerPool
+    from pykbroker.tools.console.routes import ConsoleApi
 
 PORT = integer_range(0, 65535)
 
@@ -160,13 +160,13 @@ def open_console(address: str | None, broker: Broker, pool: BrokerPool | None, a
 
     @cache
     def create_backend() -> ConsoleApi:
-        from pykbroker.client.settings import ClientSettings  # noqa: PLC0415
-        from pykbroker.console.client_pool import ClientPool  # noqa: PLC0415
-        from pykbroker.console.routes import ConsoleApi  # noqa: PLC0415
+        from pykbroker.tools.client.settings import ClientSettings  # noqa: PLC0415
+        from pykbroker.tools.console.client_pool import ClientPool  # noqa: PLC0415
+        from pykbroker.tools.console.routes import ConsoleApi  # noqa: PLC0415
 
         schemas = None
         if (registry_url := access.registry_url()) is not None:
-            from pykbroker.registry.values.client import RegistryClient  # noqa: PLC0415
+            from pykbroker.tools.registry.values.client import RegistryClient  # noqa: PLC0415
 
             schemas = RegistryClient(registry_url, keeps_ids=False)
         clusters = ClientPool(access.bootstrap_servers, ClientSettings(access.client_settings()))

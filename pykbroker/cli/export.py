@@ -16,18 +16,18 @@ from pykbroker.cli.decoded_records import decoded_fields, registry_client, schem
 from pykbroker.cli.options import argument, flag, option
 from pykbroker.cli.progress import Progress
 from pykbroker.cli.tables import print_rows
-from pykbroker.client.errors import CommandError, print_notice
-from pykbroker.client.offset_target import parse_target, resolve_target
-from pykbroker.client.read_ends import ReadableEnds, readable_ends, require_stable
-from pykbroker.client.record_files.atomic_files import atomic_paths, is_stream
-from pykbroker.client.record_files.parquet_file import ParquetFile
-from pykbroker.client.record_files.segment_files import SegmentFiles
-from pykbroker.client.record_reader import RecordReader
-from pykbroker.client.topic_lookup import require_topics, select_partitions
+from pykbroker.tools.client.errors import CommandError, print_notice
+from pykbroker.tools.client.offset_target import parse_target, resolve_target
+from pykbroker.tools.client.read_ends import ReadableEnds, readable_ends, require_stable
+from pykbroker.tools.client.record_files.atomic_files import atomic_paths, is_stream
+from pykbroker.tools.client.record_files.parquet_file import ParquetFile
+from pykbroker.tools.client.record_files.segment_files import SegmentFiles
+from pykbroker.tools.client.record_reader import RecordReader
+from pykbroker.tools.client.topic_lookup import require_topics, select_partitions
 from wire.records.json_lines import to_json_line
 
 if TYPE_CHECKING:
-    from pykbroker.registry.values.client import RegistryClient
+    from pykbroker.tools.registry.values.client import RegistryClient
     from wire.messages.metadata import MetadataResponseTopic
 
     ExportFile: TypeAlias = "JsonLinesFile | ParquetFile | SegmentFiles"

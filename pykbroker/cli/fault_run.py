@@ -11,7 +11,7 @@ from pykbroker.base.text.words import parse_list
 from pykbroker.cli.progress import Progress
 from pykbroker.cli.suite_plan import USAGE_ERROR, SuitePlan
 from pykbroker.cli.tables import print_lines
-from pykbroker.client.errors import CommandError
+from pykbroker.tools.client.errors import CommandError
 
 DEFAULT_MINUTES = 3.0
 DEFAULT_TIMEOUT_S = 120.0  # Generous, because a slow machine is no anomaly.

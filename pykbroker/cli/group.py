@@ -8,18 +8,18 @@ from pykbroker.cli.command_tree import command_group
 from pykbroker.cli.lag import warn_about_lost_records, warn_about_unknown_ages, with_readable_age
 from pykbroker.cli.options import argument, flag, option
 from pykbroker.cli.tables import print_json, print_line, print_rows
-from pykbroker.client.errors import broker_error, print_notice
-from pykbroker.client.group_descriptions import (
+from pykbroker.tools.client.errors import broker_error, print_notice
+from pykbroker.tools.client.group_descriptions import (
     delete_group,
     describe_group,
     list_all_groups,
     require_inactive,
 )
-from pykbroker.client.group_documents import group_document, progress_row
-from pykbroker.client.group_offsets import describe_lags, set_offsets
-from pykbroker.client.lag_age import with_ages
-from pykbroker.client.offset_reset import plan_reset
-from pykbroker.client.offset_target import parse_target
+from pykbroker.tools.client.group_documents import group_document, progress_row
+from pykbroker.tools.client.group_offsets import describe_lags, set_offsets
+from pykbroker.tools.client.lag_age import with_ages
+from pykbroker.tools.client.offset_reset import plan_reset
+from pykbroker.tools.client.offset_target import parse_target
 
 RESET_TARGETS = (
     "earliest, latest, an offset, +N or -N from the committed offset,"

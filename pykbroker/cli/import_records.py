@@ -15,16 +15,20 @@ from pykbroker.cli.options import argument, flag, option
 from pykbroker.cli.produce import CODECS
 from pykbroker.cli.progress import Progress
 from pykbroker.cli.tables import print_rows
-from pykbroker.client.errors import CommandError, print_notice
-from pykbroker.client.partial_import import read_tails, require_prefix, skip_imported
-from pykbroker.client.record_files.atomic_files import is_stream
-from pykbroker.client.record_files.byte_encodings import ENCODINGS
-from pykbroker.client.record_files.csv_escapes import ESCAPES
-from pykbroker.client.record_files.import_options import ImportOptions, MixedTopics
-from pykbroker.client.record_files.import_source import read_source
-from pykbroker.client.record_files.partitioning import AssignedChunk, MissingPartition, assign_partitions
-from pykbroker.client.record_writer import RecordWriter
-from pykbroker.client.retention import RetentionCheck, WouldExpire
+from pykbroker.tools.client.errors import CommandError, print_notice
+from pykbroker.tools.client.partial_import import read_tails, require_prefix, skip_imported
+from pykbroker.tools.client.record_files.atomic_files import is_stream
+from pykbroker.tools.client.record_files.byte_encodings import ENCODINGS
+from pykbroker.tools.client.record_files.csv_escapes import ESCAPES
+from pykbroker.tools.client.record_files.import_options import ImportOptions, MixedTopics
+from pykbroker.tools.client.record_files.import_source import read_source
+from pykbroker.tools.client.record_files.partitioning import (
+    AssignedChunk,
+    MissingPartition,
+    assign_partitions,
+)
+from pykbroker.tools.client.record_writer import RecordWriter
+from pykbroker.tools.client.retention import RetentionCheck, WouldExpire
 
 DUPLICATE_WARNING = "importing again could duplicate them"
 

@@ -16,11 +16,11 @@ from pykbroker.cli.client_options import CLUSTER, OUTPUT, Cluster
 from pykbroker.cli.command_tree import command
 from pykbroker.cli.options import argument, flag, option
 from pykbroker.cli.tables import print_line, print_rows
-from pykbroker.client.errors import BrokerUnavailable, CommandError, print_notice
-from pykbroker.client.group_descriptions import describe_group, find_groups, list_all_groups
-from pykbroker.client.group_offsets import PartitionLag, describe_lags, total_lag
-from pykbroker.client.group_requests import CONSUMING_TYPES, Group
-from pykbroker.client.lag_age import age_problem, oldest_age_ms, to_seconds, with_ages
+from pykbroker.tools.client.errors import BrokerUnavailable, CommandError, print_notice
+from pykbroker.tools.client.group_descriptions import describe_group, find_groups, list_all_groups
+from pykbroker.tools.client.group_offsets import PartitionLag, describe_lags, total_lag
+from pykbroker.tools.client.group_requests import CONSUMING_TYPES, Group
+from pykbroker.tools.client.lag_age import age_problem, oldest_age_ms, to_seconds, with_ages
 
 REFRESH_INTERVAL_S = 1.0
 UNCOMMITTED_WARNING = (

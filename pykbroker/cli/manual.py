@@ -11,7 +11,7 @@ from pykbroker.base.installation.manual_pages import PAGES_OUTSIDE_DOCS, manual_
 from pykbroker.base.text.words import closest_name
 from pykbroker.cli.command_tree import command
 from pykbroker.cli.options import argument, flag
-from pykbroker.client.errors import CommandError
+from pykbroker.tools.client.errors import CommandError
 
 INDEX = "README"
 

@@ -16,10 +16,10 @@ from pykbroker.cli.options import argument, option, options
 from pykbroker.cli.progress import Progress
 from pykbroker.cli.record_lines import LineFormat, line_blocks, to_unicode
 from pykbroker.cli.schema_options import SchemaOptions
-from pykbroker.client.errors import CommandError, print_notice
-from pykbroker.client.record_sender import ANY_PARTITION, RecordSender
-from pykbroker.client.topic_lookup import require_topics
-from pykbroker.client.topic_requests import auto_create_unless_typo
+from pykbroker.tools.client.errors import CommandError, print_notice
+from pykbroker.tools.client.record_sender import ANY_PARTITION, RecordSender
+from pykbroker.tools.client.topic_lookup import require_topics
+from pykbroker.tools.client.topic_requests import auto_create_unless_typo
 
 CODECS = ("none", "gzip", "snappy", "lz4", "zstd")
 

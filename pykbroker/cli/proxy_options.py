@@ -14,17 +14,17 @@ from pykbroker.base.machine.localhost import (
 from pykbroker.base.text import addresses
 from pykbroker.base.text.addresses import format_address, is_loopback
 from pykbroker.cli.options import Options, option
-from pykbroker.client.connection import make_connector
-from pykbroker.client.errors import CommandError
-from pykbroker.client.settings import read_client_settings
 from pykbroker.errors import ConfigError, ExitCode, StartError
-from pykbroker.traffic.proxy import Connect, Tap
-from pykbroker.traffic.viewer import print_notice
+from pykbroker.tools.client.connection import make_connector
+from pykbroker.tools.client.errors import CommandError
+from pykbroker.tools.client.settings import read_client_settings
+from pykbroker.tools.traffic.proxy import Connect, Tap
+from pykbroker.tools.traffic.viewer import print_notice
 from wire.errors import WireError
 
 if TYPE_CHECKING:
-    from pykbroker.traffic.conversation import ExchangeListener
-    from pykbroker.traffic.frames import MemoryBudget
+    from pykbroker.tools.traffic.conversation import ExchangeListener
+    from pykbroker.tools.traffic.frames import MemoryBudget
 
 DEFAULT_LISTEN = "127.0.0.1:19092"
 SWITCH_INTERVAL_S = 0.0005

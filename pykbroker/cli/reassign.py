@@ -26,10 +26,10 @@ from pykbroker.cli.reassigning.snapshot import (
 )
 from pykbroker.cli.reassigning.throttle import Throttle
 from pykbroker.cli.tables import print_line, print_lines, print_rows
-from pykbroker.client import TopicPartition, reassignment_requests
-from pykbroker.client.config_requests import BROKER, alter_configs, describe_configs
-from pykbroker.client.errors import CommandError, print_notice
-from pykbroker.client.topic_lookup import require_topics
+from pykbroker.tools.client import TopicPartition, reassignment_requests
+from pykbroker.tools.client.config_requests import BROKER, alter_configs, describe_configs
+from pykbroker.tools.client.errors import CommandError, print_notice
+from pykbroker.tools.client.topic_lookup import require_topics
 from wire.messages.unregister_broker import UnregisterBrokerRequest
 
 CORDON_SETTING = "cordoned.log.dirs"

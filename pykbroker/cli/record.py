@@ -10,13 +10,13 @@ from pykbroker.base.text.words import pluralize
 from pykbroker.cli.command_tree import command
 from pykbroker.cli.options import argument, option, options
 from pykbroker.cli.proxy_options import ProxyOptions, running_tap
-from pykbroker.client.errors import CommandError
 from pykbroker.errors import ExitCode, StartError
-from pykbroker.traffic.file_input import read_file
-from pykbroker.traffic.frames import MemoryBudget
-from pykbroker.traffic.recorder import Recorder
-from pykbroker.traffic.recording import MAX_MESSAGE_BYTES
-from pykbroker.traffic.viewer import print_notice
+from pykbroker.tools.client.errors import CommandError
+from pykbroker.tools.traffic.file_input import read_file
+from pykbroker.tools.traffic.frames import MemoryBudget
+from pykbroker.tools.traffic.recorder import Recorder
+from pykbroker.tools.traffic.recording import MAX_MESSAGE_BYTES
+from pykbroker.tools.traffic.viewer import print_notice
 
 MEGABYTE = 1_000_000
 MAX_BUFFERED_MEGABYTES = 256

@@ -9,8 +9,8 @@ from contextlib import suppress
 from typing import NamedTuple
 
 from pykbroker.base.text.lines import InputLines
-from pykbroker.client.errors import CommandError
-from pykbroker.client.record_sender import OutgoingRecord
+from pykbroker.tools.client.errors import CommandError
+from pykbroker.tools.client.record_sender import OutgoingRecord
 
 
 class LineFormat(NamedTuple):

@@ -32,7 +32,6 @@ from pykbroker.cli.command_tree import command
 from pykbroker.cli.options import option
 from pykbroker.cli.quorum_plan import plan_quorum
 from pykbroker.cli.server_options import SERVE_HELP
-from pykbroker.client.errors import CommandError
 from pykbroker.config.broker import BrokerConfig
 from pykbroker.config.kraft_quorum import QuorumPlan
 from pykbroker.config.loading import NamedOptions, load
@@ -50,6 +49,7 @@ from pykbroker.server.cluster.metadata_cache import MetadataCache
 from pykbroker.server.cluster.recovery_progress import start_if_outdated
 from pykbroker.server.znode_recovery.loss_detection import MetadataRecovery
 from pykbroker.server.znode_recovery.restored_topics import TopicOutcome
+from pykbroker.tools.client.errors import CommandError
 from zk.database import Database
 from zk.errors import CorruptStore
 from zk.storage import DATA_NAME

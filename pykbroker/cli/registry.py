@@ -15,11 +15,11 @@ from pykbroker.cli.command_tree import command
 from pykbroker.cli.options import flag, option
 from pykbroker.cli.registry_process import configure_process, ready_line
 from pykbroker.cli.server_options import READY_FD
-from pykbroker.client.errors import AuthenticationFailed, BrokerUnavailable
-from pykbroker.client.settings import read_client_settings
 from pykbroker.config.image_variables import is_running_in_container
-from pykbroker.registry.http.basic_auth import BrokerAuthenticator
-from pykbroker.registry.settings import CommandLine, RegistrySettings, read_settings
+from pykbroker.tools.client.errors import AuthenticationFailed, BrokerUnavailable
+from pykbroker.tools.client.settings import read_client_settings
+from pykbroker.tools.registry.http.basic_auth import BrokerAuthenticator
+from pykbroker.tools.registry.settings import CommandLine, RegistrySettings, read_settings
 
 logger = get_logger(__name__)
 

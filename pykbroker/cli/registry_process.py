@@ -30,7 +30,7 @@ from pykbroker.base.program_log import get_logger
 from pykbroker.base.text.addresses import parse_host_port
 from pykbroker.config.broker import BrokerConfig
 from pykbroker.errors import ConfigError, ExitCode, StartError
-from pykbroker.registry.settings.local_broker import settings_for_local_broker
+from pykbroker.tools.registry.settings.local_broker import settings_for_local_broker
 
 logger = get_logger(__name__)
 

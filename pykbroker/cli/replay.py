@@ -7,13 +7,13 @@ from pykbroker.cli.command_tree import command
 from pykbroker.cli.options import argument, option
 from pykbroker.cli.progress import Progress
 from pykbroker.cli.tables import print_rows
-from pykbroker.client.errors import CommandError
 from pykbroker.errors import ExitCode
-from pykbroker.traffic.recording import InvalidRecordingError, read_events
-from pykbroker.traffic.replay_outcome import ReplayOutcome
-from pykbroker.traffic.replayer import Replayer
-from pykbroker.traffic.required_topics import create_missing_topics, existing_topics, scan_topic_usage
-from pykbroker.traffic.viewer import print_notice
+from pykbroker.tools.client.errors import CommandError
+from pykbroker.tools.traffic.recording import InvalidRecordingError, read_events
+from pykbroker.tools.traffic.replay_outcome import ReplayOutcome
+from pykbroker.tools.traffic.replayer import Replayer
+from pykbroker.tools.traffic.required_topics import create_missing_topics, existing_topics, scan_topic_usage
+from pykbroker.tools.traffic.viewer import print_notice
 from wire.errors import WireError
 
 

@@ -16,8 +16,8 @@ from pykbroker.cli.command_tree import command
 from pykbroker.cli.options import argument, flag, option
 from pykbroker.cli.progress import Progress
 from pykbroker.cli.tables import print_rows
-from pykbroker.client.errors import CommandError, print_notice
-from pykbroker.client.record_files.atomic_files import reporting_file_errors
+from pykbroker.tools.client.errors import CommandError, print_notice
+from pykbroker.tools.client.record_files.atomic_files import reporting_file_errors
 
 
 @command(

@@ -8,12 +8,12 @@ from typing import TYPE_CHECKING
 
 from pykbroker.cli.decoded_records import REGISTRY_VARIABLE, registry_client, schema_registry
 from pykbroker.cli.options import Options, flag, option
-from pykbroker.client.errors import CommandError
-from pykbroker.registry.values.schema_files import SchemaFiles
-from pykbroker.registry.values.serde import Serializer
+from pykbroker.tools.client.errors import CommandError
+from pykbroker.tools.registry.values.schema_files import SchemaFiles
+from pykbroker.tools.registry.values.serde import Serializer
 
 if TYPE_CHECKING:
-    from pykbroker.registry.values.client import RegistryClient
+    from pykbroker.tools.registry.values.client import RegistryClient
 
 Serialize = Callable[[bytes], bytes]
 

@@ -6,8 +6,8 @@ from collections.abc import Mapping
 
 from pykbroker.cli.client_options import Cluster, confirm
 from pykbroker.cli.tables import print_line
-from pykbroker.client.config_requests import alter_configs
-from pykbroker.client.retention_changes import deletion_warning
+from pykbroker.tools.client.config_requests import alter_configs
+from pykbroker.tools.client.retention_changes import deletion_warning
 
 
 def review_settings(

@@ -9,7 +9,7 @@ import click
 
 from pykbroker.base.processes.programs import split_command
 from pykbroker.cli.options import Options, argument, flag, option
-from pykbroker.client.errors import CommandError
+from pykbroker.tools.client.errors import CommandError
 
 USAGE_ERROR = 2  # exit code
 

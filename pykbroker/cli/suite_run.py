@@ -24,10 +24,10 @@ from pykbroker.cli.exit_codes import INTERRUPTED
 from pykbroker.cli.progress import Progress
 from pykbroker.cli.suite_plan import USAGE_ERROR, SuitePlan
 from pykbroker.cli.tables import print_lines
-from pykbroker.client.cluster import Cluster
-from pykbroker.client.errors import ADDRESS_HINT, CommandError
-from pykbroker.client.librdkafka import CONSUMER_PROTOCOL_SINCE, is_at_least, upgrade_hint
 from pykbroker.errors import ExitCode
+from pykbroker.tools.client.cluster import Cluster
+from pykbroker.tools.client.errors import ADDRESS_HINT, CommandError
+from pykbroker.tools.client.librdkafka import CONSUMER_PROTOCOL_SINCE, is_at_least, upgrade_hint
 from wire.messages.metadata import MetadataRequest
 
 if TYPE_CHECKING:

@@ -8,7 +8,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from pykbroker.base.text.terminal import display_width, escape_line, escape_lines, terminal_width
-from pykbroker.client.errors import print_notice
+from pykbroker.tools.client.errors import print_notice
 
 GAP = "  "
 

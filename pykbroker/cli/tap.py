@@ -11,10 +11,10 @@ from fnmatch import fnmatchcase
 from pykbroker.cli.command_tree import command
 from pykbroker.cli.options import Options, flag, option, options
 from pykbroker.cli.proxy_options import ProxyOptions, running_tap
-from pykbroker.client.errors import CommandError
-from pykbroker.traffic.file_input import read_file
-from pykbroker.traffic.summary import ExchangeSummary, api_name
-from pykbroker.traffic.viewer import Printer, Viewer, print_notice
+from pykbroker.tools.client.errors import CommandError
+from pykbroker.tools.traffic.file_input import read_file
+from pykbroker.tools.traffic.summary import ExchangeSummary, api_name
+from pykbroker.tools.traffic.viewer import Printer, Viewer, print_notice
 from wire.catalog import apis
 
 

@@ -11,13 +11,13 @@ from pykbroker.cli.command_tree import command_group
 from pykbroker.cli.options import argument, flag, option
 from pykbroker.cli.setting_changes import review_settings
 from pykbroker.cli.tables import format_cell, print_json, print_line, print_rows
-from pykbroker.client.config_requests import TOPIC, alter_configs, describe_configs
-from pykbroker.client.errors import CommandError, require_success
-from pykbroker.client.log_dir_requests import partition_sizes
-from pykbroker.client.offline_partitions import offline_replica_rows
-from pykbroker.client.offset_target import Target, resolve_target
-from pykbroker.client.read_ends import readable_ends
-from pykbroker.client.topic_lookup import (
+from pykbroker.tools.client.config_requests import TOPIC, alter_configs, describe_configs
+from pykbroker.tools.client.errors import CommandError, require_success
+from pykbroker.tools.client.log_dir_requests import partition_sizes
+from pykbroker.tools.client.offline_partitions import offline_replica_rows
+from pykbroker.tools.client.offset_target import Target, resolve_target
+from pykbroker.tools.client.read_ends import readable_ends
+from pykbroker.tools.client.topic_lookup import (
     EARLIEST,
     all_topics,
     format_topic_id,
@@ -26,7 +26,7 @@ from pykbroker.client.topic_lookup import (
     replica_summary,
     require_topics,
 )
-from pykbroker.client.topic_requests import add_partitions, create_topic, delete_topics
+from pykbroker.tools.client.topic_requests import add_partitions, create_topic, delete_topics
 
 SETTINGS = option("--set NAME=VALUE", "Set a topic setting; may be repeated.")
 

@@ -8,8 +8,8 @@ from pykbroker.cli.client_options import CLUSTER, OUTPUT, YES, Cluster, confirm
 from pykbroker.cli.command_tree import command_group
 from pykbroker.cli.options import argument, flag
 from pykbroker.cli.tables import print_line, print_rows
-from pykbroker.client.errors import CommandError
-from pykbroker.client.transaction_requests import all_transactions, force_terminate, get_transaction
+from pykbroker.tools.client.errors import CommandError
+from pykbroker.tools.client.transaction_requests import all_transactions, force_terminate, get_transaction
 
 OPEN = "Ongoing"
 

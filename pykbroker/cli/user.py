@@ -14,10 +14,10 @@ from pykbroker.cli.client_options import CLUSTER, OUTPUT, Cluster
 from pykbroker.cli.command_tree import command_group
 from pykbroker.cli.options import argument, option
 from pykbroker.cli.tables import print_json, print_line
-from pykbroker.client import credentials
-from pykbroker.client.errors import print_notice
 from pykbroker.core.security.scram_limits import MAX_ITERATIONS, MECHANISM_IDS, MIN_ITERATIONS
 from pykbroker.errors import ExitCode, StartError
+from pykbroker.tools.client import credentials
+from pykbroker.tools.client.errors import print_notice
 
 MECHANISMS = option(
     "--mechanism", "The SASL mechanism; may be repeated. [all]", choices=list(MECHANISM_IDS.values())

@@ -15,13 +15,13 @@ from pykbroker.cli.command_tree import command
 from pykbroker.cli.options import argument, flag, option
 from pykbroker.cli.progress import Progress
 from pykbroker.cli.tables import print_json, print_line
-from pykbroker.client.errors import print_notice
 from pykbroker.errors import ExitCode, StartError
 from pykbroker.log.checkpoints import META_PROPERTIES
 from pykbroker.log.state.damage_marker import describe_offsets
 from pykbroker.log.verification.listing import find_logs
 from pykbroker.log.verification.marking import mark_log
 from pykbroker.log.verification.verifier import LogReport, LogVerifier
+from pykbroker.tools.client.errors import print_notice
 
 MIB = 1024 * 1024
 DAMAGE_FOUND = 1

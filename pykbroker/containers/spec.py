@@ -11,7 +11,7 @@ from pykbroker.base.text.addresses import MAX_PORT
 from pykbroker.config.broker import BrokerConfig
 from pykbroker.config.listeners import ListenerAddress, advertised_listeners, broker_listeners
 from pykbroker.errors import ConfigError, StartError
-from pykbroker.registry.settings import CommandLine, RegistrySettings, read_settings
+from pykbroker.tools.registry.settings import CommandLine, RegistrySettings, read_settings
 
 HOST = "127.0.0.1"
 """Where all servers of a stack listen."""

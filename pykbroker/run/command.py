@@ -20,7 +20,6 @@ from pykbroker.config.paths import from_data_dir
 from pykbroker.containers.spec import HOST, StackSpec, spec_of_options
 from pykbroker.errors import ExitCode, StartError
 from pykbroker.races.catalog import explain
-from pykbroker.registry.settings import reject_security_variables
 from pykbroker.run.application_variables import application_variables
 from pykbroker.testing.cluster import inter_broker_settings
 from pykbroker.testing.control_port.control import ControlPort
@@ -35,6 +34,7 @@ from pykbroker.testing.kerberos_option import kerberos_security, write_client_fi
 from pykbroker.testing.security import Security
 from pykbroker.testing.stack.running import Stack
 from pykbroker.testing.stack.setup import run_setup
+from pykbroker.tools.registry.settings import reject_security_variables
 
 if TYPE_CHECKING:
     from pykbroker.containers.planning.plan import Plan

@@ -57,7 +57,7 @@ if TYPE_CHECKING:
     from pykbroker.core.cluster.image import ClusterImage
     from pykbroker.races.catalog import RaceHit
     from pykbroker.races.injector import RaceInjector
-    from pykbroker.registry.registry import Registry
+    from pykbroker.tools.registry.registry import Registry
 
 HOST = "127.0.0.1"
 IN_MEMORY = DataPaths(("/pykbroker/log",), "/pykbroker/zk")

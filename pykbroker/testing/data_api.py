@@ -30,11 +30,11 @@ from pykbroker.testing.mistakes import FinalChecks, warn
 from wire.errors import ErrorCode
 
 if TYPE_CHECKING:
-    from pykbroker.registry.values.client import RegistryClient
-    from pykbroker.registry.values.exact_json import Json
     from pykbroker.testing.data.decoded import DecodedRecord
     from pykbroker.testing.fault_injection.faults import Faults
     from pykbroker.testing.security import Security
+    from pykbroker.tools.registry.values.client import RegistryClient
+    from pykbroker.tools.registry.values.exact_json import Json
 
 
 class DataApi:
@@ -293,8 +293,8 @@ class DataApi:
             partitioner: Chooses the partition of a record that has a key and names no partition, as in `produce`.
         """
         __tracebackhide__ = True
-        from pykbroker.client.errors import CommandError  # noqa: PLC0415
         from pykbroker.testing.data import loading  # noqa: PLC0415
+        from pykbroker.tools.client.errors import CommandError  # noqa: PLC0415
 
         record_form = RecordForm(form, key_separator, key_column, partitioner)
         record_form.check()

@@ -46,8 +46,8 @@ PRELOADED = (
     "pykbroker.races",
     "pykbroker.server",
     "pykbroker.testing",
-    "pykbroker.client",
-    "pykbroker.registry",
+    "pykbroker.tools.client",
+    "pykbroker.tools.registry",
 )
 GREEN_LIBRARIES = ("gevent", "eventlet")
 

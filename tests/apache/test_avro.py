@@ -14,7 +14,7 @@ from typing import Any
 
 import pytest
 
-from pykbroker.registry.schemas import InvalidSchema, parse
+from pykbroker.tools.registry.schemas import InvalidSchema, parse
 from pykbroker_conformance.harness.fetched import Unavailable
 from pykbroker_conformance.reference.kafka import QUICK_START, jars
 from tests.support.seeds import seeded_random

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from pykbroker.client.settings import ClientSettings
-from pykbroker.registry.registry import ClusterAccess, HttpListener, Registry
+from pykbroker.tools.client.settings import ClientSettings
+from pykbroker.tools.registry.registry import ClusterAccess, HttpListener, Registry
 from pykbroker_conformance.reference.kafka import VERSIONS
 from tests.support.registry.history import record
 from tests.support.registry.rest_client import register, send

@@ -11,7 +11,7 @@ import pytest
 
 from pykbroker.cli.commands import commands
 from pykbroker.cli.manual import find_page
-from pykbroker.traffic.recording import encode_event, encode_header, read_events
+from pykbroker.tools.traffic.recording import encode_event, encode_header, read_events
 from tests.support.paths import ROOT
 
 DOCS = ROOT / "docs"

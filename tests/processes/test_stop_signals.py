@@ -44,7 +44,7 @@ print(run_in_foreground(command, os.environ, lambda: None).status)
 """
 
 TAP = """
-from pykbroker.traffic.viewer import Viewer
+from pykbroker.tools.traffic.viewer import Viewer
 
 viewer = Viewer(None)
 signal.signal(signal.SIGINT, signal.default_int_handler)

@@ -10,10 +10,10 @@ import tempfile
 from pathlib import Path
 
 from pykbroker.base.machine.clock import SystemClock
-from pykbroker.console.client_pool import ClientPool
-from pykbroker.console.listener import ConsoleListener
-from pykbroker.console.routes import ConsoleApi
 from pykbroker.testing import Broker
+from pykbroker.tools.console.client_pool import ClientPool
+from pykbroker.tools.console.listener import ConsoleListener
+from pykbroker.tools.console.routes import ConsoleApi
 from tests.support.chromium import Page
 from tests.support.paths import ROOT
 

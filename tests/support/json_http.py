@@ -9,7 +9,7 @@ from http.client import HTTPConnection
 from typing import Any
 from urllib.parse import urlsplit
 
-from pykbroker.console.listener import ConsoleListener
+from pykbroker.tools.console.listener import ConsoleListener
 from tests.support.waiting import DEADLINE_S
 
 

@@ -44,12 +44,12 @@ from pykbroker.cli.backups.source import (
 )
 from pykbroker.cli.backups.topic_copy import HistoryBroken, TopicCopy, check_continuity
 from pykbroker.cli.progress import Progress
-from pykbroker.client import TopicPartition
-from pykbroker.client.cluster import Cluster
-from pykbroker.client.errors import BrokerUnavailable, CommandError, broker_error
-from pykbroker.client.quota_requests import describe_client_quotas
-from pykbroker.client.read_ends import ReadableEnds, readable_ends, require_reached, stable_ends
-from pykbroker.client.topic_lookup import EARLIEST, format_topic_id, list_offsets, topic_metadata
+from pykbroker.tools.client import TopicPartition
+from pykbroker.tools.client.cluster import Cluster
+from pykbroker.tools.client.errors import BrokerUnavailable, CommandError, broker_error
+from pykbroker.tools.client.quota_requests import describe_client_quotas
+from pykbroker.tools.client.read_ends import ReadableEnds, readable_ends, require_reached, stable_ends
+from pykbroker.tools.client.topic_lookup import EARLIEST, format_topic_id, list_offsets, topic_metadata
 from wire.errors import ErrorCode
 from wire.messages.metadata import MetadataRequest
 

@@ -23,8 +23,8 @@ from pykbroker.cli.backups.manifest import (
     decode_manifest,
     encode_manifest,
 )
-from pykbroker.client.errors import CommandError
-from pykbroker.client.record_files.atomic_files import remove_paths
+from pykbroker.tools.client.errors import CommandError
+from pykbroker.tools.client.record_files.atomic_files import remove_paths
 from wire.records.batch import crc32c
 
 MANIFEST = "backup.jsonl"

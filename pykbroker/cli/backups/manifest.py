@@ -12,10 +12,10 @@ import json
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
-from pykbroker.client.acl_requests import Acl
-from pykbroker.client.quota_requests import Entity
-from pykbroker.client.retention import Retention
 from pykbroker.core.security.acls import AclEntry, ResourcePattern
+from pykbroker.tools.client.acl_requests import Acl
+from pykbroker.tools.client.quota_requests import Entity
+from pykbroker.tools.client.retention import Retention
 from wire.records.batch import crc32c
 
 FORMAT_VERSION = 1

@@ -8,10 +8,10 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping
 
-from pykbroker.client.cluster import Cluster
-from pykbroker.client.errors import broker_error, require_success
-from pykbroker.client.group_requests import send_to_coordinator
 from pykbroker.core.security.operations import AclOperation
+from pykbroker.tools.client.cluster import Cluster
+from pykbroker.tools.client.errors import broker_error, require_success
+from pykbroker.tools.client.group_requests import send_to_coordinator
 from wire.errors import ErrorCode
 from wire.messages.describe_groups import DescribeGroupsRequest
 from wire.messages.metadata import MetadataRequest, MetadataRequestTopic

@@ -19,14 +19,14 @@ from pykbroker.cli.backups.manifest import Generation, SavedOffset
 from pykbroker.cli.backups.saved_records import OffsetMap, SavedRecords
 from pykbroker.cli.backups.source import GROUPS, TopicConfig, read_configs
 from pykbroker.cli.progress import Progress
-from pykbroker.client.cluster import Cluster
-from pykbroker.client.config_requests import TOPIC, alter_configs
-from pykbroker.client.errors import CommandError, require_success
-from pykbroker.client.partial_import import read_tails, require_prefix
-from pykbroker.client.record_chunks import RecordChunk
-from pykbroker.client.retention import UNLIMITED, Retention, RetentionCheck, WouldExpire
-from pykbroker.client.topic_lookup import LATEST, list_offsets, require_topics
-from pykbroker.client.topic_requests import add_partitions, create_topic, topic_exists
+from pykbroker.tools.client.cluster import Cluster
+from pykbroker.tools.client.config_requests import TOPIC, alter_configs
+from pykbroker.tools.client.errors import CommandError, require_success
+from pykbroker.tools.client.partial_import import read_tails, require_prefix
+from pykbroker.tools.client.record_chunks import RecordChunk
+from pykbroker.tools.client.retention import UNLIMITED, Retention, RetentionCheck, WouldExpire
+from pykbroker.tools.client.topic_lookup import LATEST, list_offsets, require_topics
+from pykbroker.tools.client.topic_requests import add_partitions, create_topic, topic_exists
 from wire.records.batch import NO_TIMESTAMP, read_header
 
 if TYPE_CHECKING:

@@ -24,22 +24,22 @@ from pykbroker.cli.backups.saved_records import merge_small
 from pykbroker.cli.backups.schemas import missing_schema_records
 from pykbroker.cli.backups.source import ACLS, GROUPS, read_acls
 from pykbroker.cli.progress import Progress
-from pykbroker.client.acl_requests import Acl, create_acls
-from pykbroker.client.cluster import Cluster, attempts
-from pykbroker.client.config_requests import TOPIC, alter_configs
-from pykbroker.client.errors import CommandError, require_success
-from pykbroker.client.group_descriptions import list_all_groups
-from pykbroker.client.group_offsets import commit
-from pykbroker.client.group_requests import DEAD
-from pykbroker.client.partial_import import skip_imported
-from pykbroker.client.quota_requests import alter_quotas
-from pykbroker.client.record_writer import BATCH_BYTES, RecordWriter
-from pykbroker.client.share_group_requests import set_start_offsets
-from pykbroker.client.topic_lookup import LATEST, list_offsets, topic_metadata
-from pykbroker.client.topic_requests import add_partitions, create_topic, topic_exists
 from pykbroker.core.security.operations import AclOperation
-from pykbroker.registry.records import TOPIC as SCHEMAS_TOPIC
-from pykbroker.registry.topic import ensure_compacted
+from pykbroker.tools.client.acl_requests import Acl, create_acls
+from pykbroker.tools.client.cluster import Cluster, attempts
+from pykbroker.tools.client.config_requests import TOPIC, alter_configs
+from pykbroker.tools.client.errors import CommandError, require_success
+from pykbroker.tools.client.group_descriptions import list_all_groups
+from pykbroker.tools.client.group_offsets import commit
+from pykbroker.tools.client.group_requests import DEAD
+from pykbroker.tools.client.partial_import import skip_imported
+from pykbroker.tools.client.quota_requests import alter_quotas
+from pykbroker.tools.client.record_writer import BATCH_BYTES, RecordWriter
+from pykbroker.tools.client.share_group_requests import set_start_offsets
+from pykbroker.tools.client.topic_lookup import LATEST, list_offsets, topic_metadata
+from pykbroker.tools.client.topic_requests import add_partitions, create_topic, topic_exists
+from pykbroker.tools.registry.records import TOPIC as SCHEMAS_TOPIC
+from pykbroker.tools.registry.topic import ensure_compacted
 from wire.records.batch import HEADER_SIZE
 from wire.records.record import Record
 

@@ -7,8 +7,8 @@ from collections.abc import Collection, Iterable, Iterator
 
 from pykbroker.cli.backups.folder import BackupFolder
 from pykbroker.cli.backups.manifest import Generation, Segment
-from pykbroker.client.record_chunks import RecordChunk, estimated_size
-from pykbroker.client.record_files.segment_files import batch_chunks, stored_batches
+from pykbroker.tools.client.record_chunks import RecordChunk, estimated_size
+from pykbroker.tools.client.record_files.segment_files import batch_chunks, stored_batches
 from wire.records.batch import Codec, read_header
 from wire.records.record import Record, build_batch
 

@@ -11,13 +11,13 @@ from collections.abc import Iterable, Iterator
 from hmac import compare_digest
 
 from pykbroker.base.machine.clock import SystemClock
-from pykbroker.client.cluster import Cluster
-from pykbroker.client.errors import CommandError
-from pykbroker.client.record_reader import RecordReader
-from pykbroker.client.topic_lookup import offset_bounds, require_topics
-from pykbroker.client.topic_requests import topic_exists
-from pykbroker.registry.names import context_of
-from pykbroker.registry.records import (
+from pykbroker.tools.client.cluster import Cluster
+from pykbroker.tools.client.errors import CommandError
+from pykbroker.tools.client.record_reader import RecordReader
+from pykbroker.tools.client.topic_lookup import offset_bounds, require_topics
+from pykbroker.tools.client.topic_requests import topic_exists
+from pykbroker.tools.registry.names import context_of
+from pykbroker.tools.registry.records import (
     CONFIG,
     CONTEXT,
     MODE,
@@ -33,7 +33,7 @@ from pykbroker.registry.records import (
     serialize_value,
     settings_record,
 )
-from pykbroker.registry.subjects import HIGHEST_IDS, Subjects
+from pykbroker.tools.registry.subjects import HIGHEST_IDS, Subjects
 from wire.records.record import Record
 
 

@@ -8,19 +8,19 @@ from fnmatch import fnmatchcase
 from typing import TYPE_CHECKING, NamedTuple
 
 from pykbroker.cli.backups.manifest import SavedOffset
-from pykbroker.client.acl_requests import Acl, describe_acls
-from pykbroker.client.cluster import Cluster
-from pykbroker.client.config_requests import OVERRIDE_SOURCES, TOPIC
-from pykbroker.client.errors import CommandError, broker_error
-from pykbroker.client.group_descriptions import list_all_groups
-from pykbroker.client.group_offsets import fetch_offsets
-from pykbroker.client.group_requests import SHARE_TYPE
-from pykbroker.client.retention import RETENTION_SETTINGS
-from pykbroker.client.retention_changes import UNITS_MS
-from pykbroker.client.share_group_requests import start_offsets
-from pykbroker.client.topic_lookup import all_topics, topic_metadata
 from pykbroker.core.cluster.topics import OFFSETS_TOPIC, is_internal
 from pykbroker.core.security.acls import AclFilter
+from pykbroker.tools.client.acl_requests import Acl, describe_acls
+from pykbroker.tools.client.cluster import Cluster
+from pykbroker.tools.client.config_requests import OVERRIDE_SOURCES, TOPIC
+from pykbroker.tools.client.errors import CommandError, broker_error
+from pykbroker.tools.client.group_descriptions import list_all_groups
+from pykbroker.tools.client.group_offsets import fetch_offsets
+from pykbroker.tools.client.group_requests import SHARE_TYPE
+from pykbroker.tools.client.retention import RETENTION_SETTINGS
+from pykbroker.tools.client.retention_changes import UNITS_MS
+from pykbroker.tools.client.share_group_requests import start_offsets
+from pykbroker.tools.client.topic_lookup import all_topics, topic_metadata
 from wire.errors import ErrorCode
 from wire.messages.describe_configs import DescribeConfigsRequest, DescribeConfigsResource
 from wire.messages.metadata import MetadataRequest

@@ -18,11 +18,11 @@ from collections.abc import Callable, Mapping
 from pykbroker.base.machine.clock import SystemClock
 from pykbroker.cli.backups.folder import BackupFolder
 from pykbroker.cli.backups.manifest import Generation, LastBatch, SavedPartition, Segment
-from pykbroker.client.cluster import Cluster
-from pykbroker.client.errors import BrokerUnavailable, CommandError
-from pykbroker.client.read_ends import last_stable_offsets
-from pykbroker.client.record_files.segment_files import without_records_before
-from pykbroker.client.record_reader import FetchedBatches, RecordReader, RecordsDeleted
+from pykbroker.tools.client.cluster import Cluster
+from pykbroker.tools.client.errors import BrokerUnavailable, CommandError
+from pykbroker.tools.client.read_ends import last_stable_offsets
+from pykbroker.tools.client.record_files.segment_files import without_records_before
+from pykbroker.tools.client.record_reader import FetchedBatches, RecordReader, RecordsDeleted
 from wire.errors import WireError
 from wire.records.batch import (
     CONTROL_BIT,

@@ -45,8 +45,8 @@ from pykbroker.config.loading import NamedOptions, load, parse_listen_option
 from pykbroker.config.metadata_exposure import EXPOSED, is_security_configured
 from pykbroker.errors import ExitCode, StartError
 from pykbroker.log.directories.log_dir import read_meta_properties
-from pykbroker.registry.settings import read_settings
 from pykbroker.server.net.binding import bind_option
+from pykbroker.tools.registry.settings import read_settings
 
 logger = get_logger(__name__)
 

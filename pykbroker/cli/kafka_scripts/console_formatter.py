@@ -12,10 +12,10 @@ from typing import TYPE_CHECKING
 
 from pykbroker.base.text.terminal import decode_for_display, escape_lines
 from pykbroker.cli.kafka_scripts.script import java_number, parse_bool_property
-from pykbroker.client.errors import CommandError
+from pykbroker.tools.client.errors import CommandError
 
 if TYPE_CHECKING:
-    from pykbroker.client.record_receiver import ConsumedRecord
+    from pykbroker.tools.client.record_receiver import ConsumedRecord
 
 DEFAULT_PROPERTIES = {
     "print.timestamp": "false",

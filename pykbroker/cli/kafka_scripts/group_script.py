@@ -17,17 +17,17 @@ from pykbroker.cli.kafka_scripts.script import (
     print_rows,
 )
 from pykbroker.cli.tables import print_lines
-from pykbroker.client import TopicPartition
-from pykbroker.client.errors import CommandError, print_notice
-from pykbroker.client.group_descriptions import ListedGroup, delete_group, find_groups, list_all_groups
-from pykbroker.client.group_offsets import NO_PARTITION, PartitionLag, delete_offsets, describe_lags
-from pykbroker.client.offset_reset import parse_topic_partitions
-from pykbroker.client.topic_lookup import all_topics, group_by_topic
 from pykbroker.errors import ApiError
+from pykbroker.tools.client import TopicPartition
+from pykbroker.tools.client.errors import CommandError, print_notice
+from pykbroker.tools.client.group_descriptions import ListedGroup, delete_group, find_groups, list_all_groups
+from pykbroker.tools.client.group_offsets import NO_PARTITION, PartitionLag, delete_offsets, describe_lags
+from pykbroker.tools.client.offset_reset import parse_topic_partitions
+from pykbroker.tools.client.topic_lookup import all_topics, group_by_topic
 from wire.errors import ErrorCode
 
 if TYPE_CHECKING:
-    from pykbroker.client.group_requests import Group
+    from pykbroker.tools.client.group_requests import Group
 
 INSTANCE = "GROUP-INSTANCE-ID"
 """This column is omitted if no member is static."""

@@ -5,9 +5,9 @@ from __future__ import annotations
 import os
 from collections.abc import Iterator
 
-from pykbroker.client.errors import CommandError
 from pykbroker.log.segments.index import OffsetIndex, TimeIndex, decode_aborted
 from pykbroker.log.state.producers import CorruptSnapshot, ProducerStateManager
+from pykbroker.tools.client.errors import CommandError
 from wire.records.batch import HEADER_SIZE, read_header
 
 

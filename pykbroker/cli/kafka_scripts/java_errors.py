@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from pykbroker.client.errors import error_of
+from pykbroker.tools.client.errors import error_of
 from wire.errors import ErrorCode
 
 PACKAGE = "org.apache.kafka.common"

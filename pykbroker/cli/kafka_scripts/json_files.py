@@ -8,8 +8,8 @@ from typing import Any
 
 from pykbroker.base.text.files import read_text
 from pykbroker.base.text.json_text import parse_json
-from pykbroker.client.errors import CommandError
 from pykbroker.errors import StartError, shorten
+from pykbroker.tools.client.errors import CommandError
 
 PROPOSED = "Proposed partition reassignment configuration"
 CURRENT = "Current partition replica assignment"

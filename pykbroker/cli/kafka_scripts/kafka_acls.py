@@ -10,18 +10,6 @@ from pykbroker.cli.client_options import Cluster, connection_options
 from pykbroker.cli.kafka_scripts.script import ignored_options, parse_principal, script
 from pykbroker.cli.options import Options, flag, option, options
 from pykbroker.cli.tables import print_lines
-from pykbroker.client.acl_requests import (
-    CLUSTER_NAME,
-    OPERATIONS,
-    PERMISSIONS,
-    RESOURCE_TYPES,
-    Acl,
-    code_name,
-    create_acls,
-    delete_acls,
-    describe_acls,
-)
-from pykbroker.client.errors import CommandError
 from pykbroker.core.security.acls import (
     ALL,
     ALLOW,
@@ -34,6 +22,18 @@ from pykbroker.core.security.acls import (
 )
 from pykbroker.core.security.operations import SUPPORTED_OPERATIONS, ResourceType
 from pykbroker.core.security.operations import AclOperation as Operation
+from pykbroker.tools.client.acl_requests import (
+    CLUSTER_NAME,
+    OPERATIONS,
+    PERMISSIONS,
+    RESOURCE_TYPES,
+    Acl,
+    code_name,
+    create_acls,
+    delete_acls,
+    describe_acls,
+)
+from pykbroker.tools.client.errors import CommandError
 
 PATTERN_TYPES = {"any": 1, "match": 2, "literal": 3, "prefixed": 4}
 NO_ZOOKEEPER = "ACLs are managed through a broker; remove this option and use --bootstrap-server"

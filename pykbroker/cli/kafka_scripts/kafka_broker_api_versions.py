@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from pykbroker.cli.client_options import CLUSTER, Cluster
 from pykbroker.cli.kafka_scripts.script import java_text, script
 from pykbroker.cli.tables import print_lines
-from pykbroker.client.errors import require_success
+from pykbroker.tools.client.errors import require_success
 from wire.catalog import apis
 from wire.messages.api_versions import ApiVersionsRequest
 from wire.messages.metadata import MetadataRequest

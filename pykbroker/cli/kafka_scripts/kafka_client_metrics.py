@@ -6,13 +6,13 @@ from pykbroker.cli.client_options import CLUSTER, Cluster
 from pykbroker.cli.kafka_scripts.script import java_text, print_failure, script
 from pykbroker.cli.options import flag, option
 from pykbroker.cli.tables import print_lines
-from pykbroker.client.config_requests import (
+from pykbroker.tools.client.config_requests import (
     CLIENT_METRICS,
     alter_configs,
     describe_configs,
     list_config_resources,
 )
-from pykbroker.client.errors import CommandError
+from pykbroker.tools.client.errors import CommandError
 
 
 @script(

@@ -5,7 +5,7 @@ from pykbroker.cli.kafka_scripts.kafka_broker_api_versions import print_api_vers
 from pykbroker.cli.kafka_scripts.script import java_text, reject_unsupported, script
 from pykbroker.cli.options import argument, flag, option
 from pykbroker.cli.tables import print_lines
-from pykbroker.client.errors import CommandError, require_success
+from pykbroker.tools.client.errors import CommandError, require_success
 from wire.messages.describe_cluster import DescribeClusterRequest
 from wire.messages.unregister_broker import UnregisterBrokerRequest
 

@@ -17,8 +17,9 @@ from pykbroker.cli.kafka_scripts.script import (
 )
 from pykbroker.cli.options import Options, flag, option, options
 from pykbroker.cli.tables import print_lines
-from pykbroker.client import credentials
-from pykbroker.client.config_requests import (
+from pykbroker.core.security.scram_limits import MIN_ITERATIONS
+from pykbroker.tools.client import credentials
+from pykbroker.tools.client.config_requests import (
     CLUSTER_DEFAULT,
     RESOURCE_TYPES,
     alter_configs,
@@ -26,12 +27,11 @@ from pykbroker.client.config_requests import (
     list_config_resources,
     target_node,
 )
-from pykbroker.client.credentials import describe_credentials
-from pykbroker.client.errors import CommandError
-from pykbroker.client.group_descriptions import list_all_groups
-from pykbroker.client.quota_requests import alter_quotas, describe_client_quotas
-from pykbroker.client.topic_lookup import all_topics
-from pykbroker.core.security.scram_limits import MIN_ITERATIONS
+from pykbroker.tools.client.credentials import describe_credentials
+from pykbroker.tools.client.errors import CommandError
+from pykbroker.tools.client.group_descriptions import list_all_groups
+from pykbroker.tools.client.quota_requests import alter_quotas, describe_client_quotas
+from pykbroker.tools.client.topic_lookup import all_topics
 
 QUOTAS = {"users": "user", "clients": "client-id", "ips": "ip"}
 """The entity types that have quotas, with their names in the quota APIs."""

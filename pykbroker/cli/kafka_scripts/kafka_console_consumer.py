@@ -5,8 +5,8 @@ from pykbroker.cli.command_tree import Command
 from pykbroker.cli.kafka_scripts.record_printer import OutputOptions, print_records
 from pykbroker.cli.kafka_scripts.script import script
 from pykbroker.cli.options import flag, option, options
-from pykbroker.client.errors import CommandError
-from pykbroker.client.record_receiver import (
+from pykbroker.tools.client.errors import CommandError
+from pykbroker.tools.client.record_receiver import (
     GroupReceiver,
     RecordSource,
     TopicSubscription,

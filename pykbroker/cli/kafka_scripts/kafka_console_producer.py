@@ -18,9 +18,9 @@ from pykbroker.cli.kafka_scripts.script import ignored_options, merge_properties
 from pykbroker.cli.options import Options, flag, one_of, option, options
 from pykbroker.cli.produce import CODECS
 from pykbroker.cli.record_lines import numbered_lines
-from pykbroker.client.errors import CommandError
-from pykbroker.client.record_sender import OutgoingRecord, RecordSender
-from pykbroker.client.topic_requests import auto_create
+from pykbroker.tools.client.errors import CommandError
+from pykbroker.tools.client.record_sender import OutgoingRecord, RecordSender
+from pykbroker.tools.client.topic_requests import auto_create
 
 POLL_INTERVAL_RECORDS = 1000
 """The number of records after which the producer handles its delivery reports."""

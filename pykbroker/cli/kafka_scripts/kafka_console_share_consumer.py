@@ -6,7 +6,7 @@ from pykbroker.cli.command_tree import Command
 from pykbroker.cli.kafka_scripts.record_printer import OutputOptions, print_records
 from pykbroker.cli.kafka_scripts.script import script
 from pykbroker.cli.options import flag, option, options
-from pykbroker.client.errors import CommandError
+from pykbroker.tools.client.errors import CommandError
 
 GROUP = "group.id"
 DEFAULT_GROUP = "console-share-consumer"
@@ -38,7 +38,7 @@ def kafka_console_share_consumer(
     except ImportError:
         fix = install_command(["confluent-kafka>=2.16"])
         raise CommandError(f"this version of confluent-kafka does not support share groups: {fix}") from None
-    from pykbroker.client.share_receiver import ShareReceiver  # noqa: PLC0415
+    from pykbroker.tools.client.share_receiver import ShareReceiver  # noqa: PLC0415
 
     if rejects and releases:
         raise CommandError("--reject conflicts with --release; use only one", exit_code=2)

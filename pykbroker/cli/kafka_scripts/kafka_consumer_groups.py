@@ -12,11 +12,11 @@ from pykbroker.cli.kafka_scripts.group_script import ACTIONS, INSTANCE, format_a
 from pykbroker.cli.kafka_scripts.script import script
 from pykbroker.cli.options import flag, option, options
 from pykbroker.cli.tables import print_lines
-from pykbroker.client.group_requests import Group, GroupMember, flatten_partitions
 from pykbroker.core.patterns import compile_pattern
+from pykbroker.tools.client.group_requests import Group, GroupMember, flatten_partitions
 
 if TYPE_CHECKING:
-    from pykbroker.client.group_offsets import PartitionLag
+    from pykbroker.tools.client.group_offsets import PartitionLag
 
 
 def member_column(name: str) -> Callable[[Group, PartitionLag], object]:

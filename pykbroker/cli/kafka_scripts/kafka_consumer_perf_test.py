@@ -11,8 +11,8 @@ from pykbroker.cli.kafka_scripts.record_printer import IdleTimeout
 from pykbroker.cli.kafka_scripts.script import ignored_options, script
 from pykbroker.cli.options import flag, option
 from pykbroker.cli.tables import print_lines
-from pykbroker.client.errors import CommandError, print_notice
-from pykbroker.client.record_receiver import (
+from pykbroker.tools.client.errors import CommandError, print_notice
+from pykbroker.tools.client.record_receiver import (
     GroupReceiver,
     RecordSource,
     TopicSubscription,

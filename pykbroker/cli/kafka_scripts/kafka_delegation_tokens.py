@@ -10,7 +10,7 @@ from pykbroker.cli.client_options import CLUSTER, Cluster
 from pykbroker.cli.kafka_scripts.script import parse_principal, print_rows, script
 from pykbroker.cli.options import option
 from pykbroker.cli.tables import print_lines
-from pykbroker.client.errors import CommandError, require_success
+from pykbroker.tools.client.errors import CommandError, require_success
 from wire.messages.create_delegation_token import CreatableRenewers, CreateDelegationTokenRequest
 from wire.messages.describe_delegation_token import (
     DescribeDelegationTokenOwner,

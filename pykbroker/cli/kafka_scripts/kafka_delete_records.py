@@ -9,9 +9,9 @@ from pykbroker.cli.kafka_scripts.json_files import read_rows
 from pykbroker.cli.kafka_scripts.script import script
 from pykbroker.cli.options import option
 from pykbroker.cli.tables import print_lines
-from pykbroker.client import TopicPartition
-from pykbroker.client.errors import CommandError
-from pykbroker.client.topic_lookup import (
+from pykbroker.tools.client import TopicPartition
+from pykbroker.tools.client.errors import CommandError
+from pykbroker.tools.client.topic_lookup import (
     EARLIEST,
     current_metadata,
     group_by_topic,

@@ -8,9 +8,9 @@ from pykbroker.cli.kafka_scripts.index_dump import base_offset, index_lines
 from pykbroker.cli.kafka_scripts.script import ignored_options, script
 from pykbroker.cli.options import flag, one_of, option
 from pykbroker.cli.tables import print_lines
-from pykbroker.client.errors import CommandError
-from pykbroker.client.internal_records import dump_key_and_value
-from pykbroker.client.record_files.segment_files import stored_batches
+from pykbroker.tools.client.errors import CommandError
+from pykbroker.tools.client.internal_records import dump_key_and_value
+from pykbroker.tools.client.record_files.segment_files import stored_batches
 from wire.errors import WireError
 from wire.records.batch import (
     DELETE_HORIZON_BIT,
@@ -95,7 +95,7 @@ class DumpOptions(NamedTuple):
     """What to print for each record.
 
     Attributes:
-        topic: The internal topic whose record formats to decode (client/internal_records.py).
+        topic: The internal topic whose record formats to decode (tools/client/internal_records.py).
         widths: The sizes of integer keys and of integer values. None means text.
     """
 

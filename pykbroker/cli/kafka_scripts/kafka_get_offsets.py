@@ -9,8 +9,8 @@ from pykbroker.cli.client_options import Cluster, connection_options
 from pykbroker.cli.kafka_scripts.script import script
 from pykbroker.cli.options import flag, option
 from pykbroker.cli.tables import print_lines
-from pykbroker.client.errors import CommandError
-from pykbroker.client.topic_lookup import all_topics, list_offsets, require_leaders
+from pykbroker.tools.client.errors import CommandError
+from pykbroker.tools.client.topic_lookup import all_topics, list_offsets, require_leaders
 
 TIMES = {
     "latest": -1,

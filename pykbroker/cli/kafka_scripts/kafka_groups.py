@@ -3,8 +3,8 @@ from __future__ import annotations
 from pykbroker.cli.client_options import CLUSTER, Cluster
 from pykbroker.cli.kafka_scripts.script import print_rows, script
 from pykbroker.cli.options import flag, option
-from pykbroker.client.errors import CommandError
-from pykbroker.client.group_descriptions import list_all_groups
+from pykbroker.tools.client.errors import CommandError
+from pykbroker.tools.client.group_descriptions import list_all_groups
 
 TYPES = ("classic", "consumer", "share", "streams")
 

@@ -8,10 +8,10 @@ from pykbroker.cli.kafka_scripts.json_files import read_rows
 from pykbroker.cli.kafka_scripts.script import script
 from pykbroker.cli.options import flag, option
 from pykbroker.cli.tables import print_lines
-from pykbroker.client import TopicPartition
-from pykbroker.client.errors import CommandError, require_success
-from pykbroker.client.reassignment_requests import ELECTION_TIMEOUT_MS
-from pykbroker.client.topic_lookup import group_by_topic
+from pykbroker.tools.client import TopicPartition
+from pykbroker.tools.client.errors import CommandError, require_success
+from pykbroker.tools.client.reassignment_requests import ELECTION_TIMEOUT_MS
+from pykbroker.tools.client.topic_lookup import group_by_topic
 from wire.errors import ErrorCode
 from wire.messages.elect_leaders import ElectLeadersRequest, TopicPartitions
 

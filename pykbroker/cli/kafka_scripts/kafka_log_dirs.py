@@ -10,8 +10,8 @@ from pykbroker.cli.kafka_scripts.script import script
 from pykbroker.cli.options import flag, option
 from pykbroker.cli.reassign import parse_broker_ids
 from pykbroker.cli.tables import print_lines
-from pykbroker.client.errors import CommandError
-from pykbroker.client.log_dir_requests import LogDirs, describe_log_dirs
+from pykbroker.tools.client.errors import CommandError
+from pykbroker.tools.client.log_dir_requests import LogDirs, describe_log_dirs
 
 
 @script(

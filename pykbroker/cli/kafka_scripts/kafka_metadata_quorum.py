@@ -17,8 +17,8 @@ from pykbroker.cli.client_options import CLUSTER, Cluster
 from pykbroker.cli.kafka_scripts.script import ignored_options, reject_unsupported, script
 from pykbroker.cli.options import argument, flag
 from pykbroker.cli.tables import print_lines
-from pykbroker.client.errors import CommandError
-from pykbroker.client.quorum_requests import describe_quorum
+from pykbroker.tools.client.errors import CommandError
+from pykbroker.tools.client.quorum_requests import describe_quorum
 from wire.messages.metadata import MetadataRequest
 from zk.ensemble.change_rules import PENDING_CHANGE
 

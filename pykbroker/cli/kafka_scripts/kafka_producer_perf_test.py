@@ -16,9 +16,9 @@ from pykbroker.cli.command_tree import Command
 from pykbroker.cli.kafka_scripts.perf_report import PerfReport
 from pykbroker.cli.kafka_scripts.script import ignored_options, script
 from pykbroker.cli.options import flag, option
-from pykbroker.client.errors import CommandError
-from pykbroker.client.librdkafka import convert_error, create_client, librdkafka_settings
-from pykbroker.client.topic_requests import auto_create
+from pykbroker.tools.client.errors import CommandError
+from pykbroker.tools.client.librdkafka import convert_error, create_client, librdkafka_settings
+from pykbroker.tools.client.topic_requests import auto_create
 
 PROPERTY_OPTIONS = "--producer-props", "--command-property"
 MAX_PAYLOADS = 100

@@ -15,12 +15,12 @@ from pykbroker.cli.reassign import parse_broker_ids
 from pykbroker.cli.reassigning.replica_placement import place_replicas
 from pykbroker.cli.reassigning.snapshot import read_snapshot
 from pykbroker.cli.tables import print_lines
-from pykbroker.client import TopicPartition, reassignment_requests
-from pykbroker.client.errors import CommandError
-from pykbroker.client.topic_lookup import all_topics, partitions_by_key, require_topics
+from pykbroker.tools.client import TopicPartition, reassignment_requests
+from pykbroker.tools.client.errors import CommandError
+from pykbroker.tools.client.topic_lookup import all_topics, partitions_by_key, require_topics
 
 if TYPE_CHECKING:
-    from pykbroker.client.reassignment_requests import PartitionReassignment
+    from pykbroker.tools.client.reassignment_requests import PartitionReassignment
     from wire.messages.metadata import MetadataResponseTopic
 
     Plan = dict[TopicPartition, Sequence[int]]

@@ -11,7 +11,7 @@ from pykbroker.cli.options import argument, flag, option
 from pykbroker.cli.serve import run_serve
 from pykbroker.cli.server_options import ServeOptions
 from pykbroker.cli.tables import print_lines
-from pykbroker.client.errors import CommandError
+from pykbroker.tools.client.errors import CommandError
 
 OUTPUT = "kafkaServer.out"
 

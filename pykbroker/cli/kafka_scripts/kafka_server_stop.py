@@ -5,7 +5,7 @@ from __future__ import annotations
 import click
 
 from pykbroker.cli.kafka_scripts.script import Script, ignored_options
-from pykbroker.client.errors import CommandError
+from pykbroker.tools.client.errors import CommandError
 
 
 @click.command(cls=Script, examples=["pykbroker kafka-server-stop"])

@@ -8,7 +8,7 @@ from pykbroker.cli.kafka_scripts.group_options import GroupKind, TopicGroupOptio
 from pykbroker.cli.kafka_scripts.group_script import ACTIONS, format_assignment
 from pykbroker.cli.kafka_scripts.script import print_rows, script
 from pykbroker.cli.options import flag, options
-from pykbroker.client.share_group_requests import delete_start_offsets
+from pykbroker.tools.client.share_group_requests import delete_start_offsets
 
 KIND = GroupKind(
     "Share",

@@ -15,10 +15,10 @@ from pykbroker.base.uuids import format_uuid
 from pykbroker.cli.kafka_scripts.script import ignored_options, reject_unsupported, script
 from pykbroker.cli.options import argument, flag, option
 from pykbroker.cli.tables import print_lines
-from pykbroker.client.errors import CommandError
 from pykbroker.config.kraft_quorum import INITIAL_CONTROLLERS_FILE, parse_voters
 from pykbroker.config.loading import load
 from pykbroker.log.directories.log_dir import format_log_dir, read_meta_properties, start_errors
+from pykbroker.tools.client.errors import CommandError
 
 UNSUPPORTED = dict.fromkeys(
     ["version-mapping", "feature-dependencies"],

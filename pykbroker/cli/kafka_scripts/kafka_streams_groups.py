@@ -10,14 +10,14 @@ from pykbroker.cli.kafka_scripts.group_script import ACTIONS
 from pykbroker.cli.kafka_scripts.script import print_failure, script
 from pykbroker.cli.options import flag, option, options
 from pykbroker.cli.tables import print_lines
-from pykbroker.client.errors import CommandError
-from pykbroker.client.group_descriptions import find_groups
-from pykbroker.client.group_offsets import committed_offsets, existing_topics
-from pykbroker.client.topic_requests import delete_topics
+from pykbroker.tools.client.errors import CommandError
+from pykbroker.tools.client.group_descriptions import find_groups
+from pykbroker.tools.client.group_offsets import committed_offsets, existing_topics
+from pykbroker.tools.client.topic_requests import delete_topics
 from wire.messages.streams_group_describe import StreamsGroupDescribeRequest
 
 if TYPE_CHECKING:
-    from pykbroker.client.group_requests import Group, GroupMember
+    from pykbroker.tools.client.group_requests import Group, GroupMember
 
 TASKS = ("active", "standby", "warmup")
 

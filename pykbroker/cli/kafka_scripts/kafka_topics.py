@@ -12,11 +12,11 @@ from pykbroker.cli.client_options import CLUSTER, Cluster, parse_pairs
 from pykbroker.cli.kafka_scripts.script import ignored_options, print_failure, script
 from pykbroker.cli.options import Options, flag, option, options
 from pykbroker.cli.tables import print_lines
-from pykbroker.client.config_requests import DEFAULT, TOPIC, describe_configs
-from pykbroker.client.errors import CommandError
-from pykbroker.client.reassignment_requests import PartitionReassignment, list_reassignments
-from pykbroker.client.topic_lookup import all_topics, eligible_leaders
-from pykbroker.client.topic_requests import add_partitions, create_topic, delete_topics
+from pykbroker.tools.client.config_requests import DEFAULT, TOPIC, describe_configs
+from pykbroker.tools.client.errors import CommandError
+from pykbroker.tools.client.reassignment_requests import PartitionReassignment, list_reassignments
+from pykbroker.tools.client.topic_lookup import all_topics, eligible_leaders
+from pykbroker.tools.client.topic_requests import add_partitions, create_topic, delete_topics
 from wire.errors import ErrorCode
 
 if TYPE_CHECKING:

@@ -8,11 +8,11 @@ from pykbroker.cli.client_options import CLUSTER, Cluster
 from pykbroker.cli.kafka_scripts.script import script
 from pykbroker.cli.options import argument, option
 from pykbroker.cli.tables import print_lines
-from pykbroker.client import TopicPartition
-from pykbroker.client.cluster import TRANSACTION
-from pykbroker.client.errors import CommandError
-from pykbroker.client.topic_lookup import all_topics, partitions_by_key, require_topics
-from pykbroker.client.transaction_requests import (
+from pykbroker.tools.client import TopicPartition
+from pykbroker.tools.client.cluster import TRANSACTION
+from pykbroker.tools.client.errors import CommandError
+from pykbroker.tools.client.topic_lookup import all_topics, partitions_by_key, require_topics
+from pykbroker.tools.client.transaction_requests import (
     abort_transaction,
     all_transactions,
     describe_producers,

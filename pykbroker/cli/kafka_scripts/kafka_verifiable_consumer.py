@@ -16,13 +16,13 @@ from pykbroker.cli.client_options import CONNECT_WITH_RETRIES, Cluster, connecti
 from pykbroker.cli.command_tree import Command
 from pykbroker.cli.kafka_scripts.script import script
 from pykbroker.cli.options import flag, option
-from pykbroker.client.librdkafka import (
+from pykbroker.tools.client.librdkafka import (
     consumer_defaults,
     create_client,
     librdkafka_settings,
     raise_unless_transient,
 )
-from pykbroker.client.record_receiver import to_consumed_record
+from pykbroker.tools.client.record_receiver import to_consumed_record
 
 MAX_POLL_RECORDS = 500  # The Java client's default for max.poll.records.
 POLL_TIMEOUT_S = 0.5

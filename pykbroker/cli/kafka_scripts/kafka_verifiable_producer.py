@@ -18,8 +18,8 @@ from pykbroker.cli.command_tree import Command
 from pykbroker.cli.kafka_scripts.kafka_producer_perf_test import send
 from pykbroker.cli.kafka_scripts.script import script
 from pykbroker.cli.options import option
-from pykbroker.client.librdkafka import create_client, librdkafka_settings
-from pykbroker.client.topic_requests import auto_create
+from pykbroker.tools.client.librdkafka import create_client, librdkafka_settings
+from pykbroker.tools.client.topic_requests import auto_create
 
 
 @script("pykbroker kafka-verifiable-producer --topic orders --max-messages 100", cls=Command)

@@ -6,8 +6,8 @@ from collections.abc import Mapping
 
 from pykbroker.cli.kafka_scripts.script import parse_bool_property
 from pykbroker.cli.record_lines import excerpt
-from pykbroker.client.errors import CommandError
-from pykbroker.client.record_sender import OutgoingRecord
+from pykbroker.tools.client.errors import CommandError
+from pykbroker.tools.client.record_sender import OutgoingRecord
 
 SEPARATORS = "key.separator", "headers.delimiter", "headers.separator", "headers.key.separator"
 MUST_DIFFER = (

@@ -7,10 +7,10 @@ from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
 from pykbroker.cli.tables import print_lines
-from pykbroker.client.cluster import Cluster, attempts
-from pykbroker.client.errors import CommandError, broker_error
-from pykbroker.client.log_dir_requests import describe_log_dirs
-from pykbroker.client.topic_lookup import group_by_topic
+from pykbroker.tools.client.cluster import Cluster, attempts
+from pykbroker.tools.client.errors import CommandError, broker_error
+from pykbroker.tools.client.log_dir_requests import describe_log_dirs
+from pykbroker.tools.client.topic_lookup import group_by_topic
 from wire.errors import ErrorCode
 from wire.messages.alter_replica_log_dirs import (
     AlterReplicaLogDir,

@@ -9,8 +9,8 @@ from confluent_kafka import KafkaError, Message
 
 from pykbroker.base.machine.clock import SystemClock
 from pykbroker.cli.tables import print_lines
-from pykbroker.client.errors import CommandError, print_notice
-from pykbroker.client.librdkafka import convert_error
+from pykbroker.tools.client.errors import CommandError, print_notice
+from pykbroker.tools.client.librdkafka import convert_error
 
 MB = 1024 * 1024
 MAX_REPORTED_FAILURES = 10

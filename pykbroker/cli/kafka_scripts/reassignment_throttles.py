@@ -10,10 +10,10 @@ from typing import NamedTuple
 
 from pykbroker.cli.client_options import Cluster
 from pykbroker.cli.tables import print_lines
-from pykbroker.client import TopicPartition
-from pykbroker.client.config_requests import BROKER, TOPIC, alter_configs
-from pykbroker.client.reassignment_requests import PartitionReassignment
-from pykbroker.client.topic_lookup import group_by_topic
+from pykbroker.tools.client import TopicPartition
+from pykbroker.tools.client.config_requests import BROKER, TOPIC, alter_configs
+from pykbroker.tools.client.reassignment_requests import PartitionReassignment
+from pykbroker.tools.client.topic_lookup import group_by_topic
 
 REPLICATION_RATE_CONFIGS = "leader.replication.throttled.rate", "follower.replication.throttled.rate"
 LOG_DIR_RATE_CONFIG = "replica.alter.log.dirs.io.max.bytes.per.second"

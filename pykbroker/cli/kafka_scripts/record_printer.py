@@ -18,11 +18,11 @@ from pykbroker.cli.kafka_scripts.schema_formatter import (
 )
 from pykbroker.cli.kafka_scripts.script import merge_properties
 from pykbroker.cli.options import Options, flag, option
-from pykbroker.client.errors import CommandError, print_notice
-from pykbroker.client.internal_records import FORMATTERS, format_internal_record
+from pykbroker.tools.client.errors import CommandError, print_notice
+from pykbroker.tools.client.internal_records import FORMATTERS, format_internal_record
 
 if TYPE_CHECKING:
-    from pykbroker.client.record_receiver import ConsumedRecord, RecordSource
+    from pykbroker.tools.client.record_receiver import ConsumedRecord, RecordSource
 
 TEXT_FORMATTERS = "DefaultMessageFormatter", "LoggingMessageFormatter"
 MAX_STARTUP_MS = 15_000

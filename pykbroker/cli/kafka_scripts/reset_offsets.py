@@ -16,13 +16,13 @@ from pykbroker.base.text.words import pluralize
 from pykbroker.cli.client_options import Cluster
 from pykbroker.cli.kafka_scripts.script import print_rows
 from pykbroker.cli.tables import print_lines
-from pykbroker.client import TopicPartition
-from pykbroker.client.errors import CommandError, print_notice
-from pykbroker.client.group_descriptions import find_groups, format_members
-from pykbroker.client.group_offsets import set_offsets
-from pykbroker.client.offset_reset import OffsetChange, plan_reset, plan_reset_to_offsets
-from pykbroker.client.offset_target import Target
-from pykbroker.client.topic_lookup import EARLIEST, LATEST
+from pykbroker.tools.client import TopicPartition
+from pykbroker.tools.client.errors import CommandError, print_notice
+from pykbroker.tools.client.group_descriptions import find_groups, format_members
+from pykbroker.tools.client.group_offsets import set_offsets
+from pykbroker.tools.client.offset_reset import OffsetChange, plan_reset, plan_reset_to_offsets
+from pykbroker.tools.client.offset_target import Target
+from pykbroker.tools.client.topic_lookup import EARLIEST, LATEST
 
 if TYPE_CHECKING:
     from pykbroker.cli.kafka_scripts.group_options import GroupKind, GroupOptions

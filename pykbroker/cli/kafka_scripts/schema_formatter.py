@@ -8,13 +8,13 @@ from typing import TYPE_CHECKING
 from pykbroker.cli.kafka_scripts.console_formatter import DEFAULT_PROPERTIES, MessageFormatter
 from pykbroker.cli.kafka_scripts.schema_properties import CLIENT_DEFAULTS, registry_client
 from pykbroker.cli.kafka_scripts.script import parse_bool_property
-from pykbroker.client.errors import CommandError
-from pykbroker.registry.values.exact_json import to_json
-from pykbroker.registry.values.framing import parse_frame
-from pykbroker.registry.values.serde import decode
+from pykbroker.tools.client.errors import CommandError
+from pykbroker.tools.registry.values.exact_json import to_json
+from pykbroker.tools.registry.values.framing import parse_frame
+from pykbroker.tools.registry.values.serde import decode
 
 if TYPE_CHECKING:
-    from pykbroker.client.record_receiver import ConsumedRecord
+    from pykbroker.tools.client.record_receiver import ConsumedRecord
 
 SCHEMA_FORMATTERS = "AvroMessageFormatter", "JsonSchemaMessageFormatter", "ProtobufMessageFormatter"
 SCHEMA_DESERIALIZERS = "KafkaAvroDeserializer", "KafkaJsonSchemaDeserializer", "KafkaProtobufDeserializer"

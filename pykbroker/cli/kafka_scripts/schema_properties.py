@@ -11,16 +11,16 @@ from urllib.parse import quote
 
 from pykbroker.base.text.files import read_text
 from pykbroker.cli.kafka_scripts.script import parse_bool_property
-from pykbroker.client.connection import tls_context
-from pykbroker.client.errors import CommandError
-from pykbroker.client.settings import ClientSettings
-from pykbroker.registry.schemas.avro.schema import AvroSchema
-from pykbroker.registry.schemas.avro.types import Named
-from pykbroker.registry.values.client import Document, RegistryClient, schema_document
-from pykbroker.registry.values.serde import Serializer
+from pykbroker.tools.client.connection import tls_context
+from pykbroker.tools.client.errors import CommandError
+from pykbroker.tools.client.settings import ClientSettings
+from pykbroker.tools.registry.schemas.avro.schema import AvroSchema
+from pykbroker.tools.registry.schemas.avro.types import Named
+from pykbroker.tools.registry.values.client import Document, RegistryClient, schema_document
+from pykbroker.tools.registry.values.serde import Serializer
 
 if TYPE_CHECKING:
-    from pykbroker.registry.schemas import Schema
+    from pykbroker.tools.registry.schemas import Schema
 
 Properties = Mapping[str, str | None]
 Serialize = Callable[[bytes], bytes]
@@ -201,6 +201,6 @@ def type_name(schema: Schema) -> str | None:
     if schema.type == "JSON":
         node = json.loads(schema.text)
         return str(node["title"]) if isinstance(node, dict) and "title" in node else None
-    from pykbroker.registry.values.protobuf_data import message_types  # noqa: PLC0415
+    from pykbroker.tools.registry.values.protobuf_data import message_types  # noqa: PLC0415
 
     return next((name for name, _ in message_types(schema)), None)  # type: ignore[arg-type]

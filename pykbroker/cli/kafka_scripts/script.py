@@ -23,9 +23,9 @@ from pykbroker.cli.client_options import parse_pairs
 from pykbroker.cli.command_tree import Command
 from pykbroker.cli.script_option import ScriptOption
 from pykbroker.cli.tables import print_lines
-from pykbroker.client.errors import CommandError, print_notice
 from pykbroker.config.properties import parse_properties_file
 from pykbroker.errors import StartError
+from pykbroker.tools.client.errors import CommandError, print_notice
 
 F = TypeVar("F", bound=Callable[..., Any])
 T = TypeVar("T", str, str | None)

@@ -13,8 +13,8 @@ from typing import NamedTuple
 from pykbroker.base.text.words import format_bytes
 from pykbroker.cli.reassigning.replica_placement import Assignment
 from pykbroker.cli.reassigning.snapshot import Disks, PartitionState
-from pykbroker.client import TopicPartition
-from pykbroker.client.log_dir_requests import replica_sizes
+from pykbroker.tools.client import TopicPartition
+from pykbroker.tools.client.log_dir_requests import replica_sizes
 
 RATE_WINDOW_MS = 30_000
 MIN_SAMPLE_MS = 5000

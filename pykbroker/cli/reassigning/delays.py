@@ -6,7 +6,7 @@ from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping
 
 from pykbroker.base.text.words import join_first
-from pykbroker.client import TopicPartition
+from pykbroker.tools.client import TopicPartition
 
 REPORT_AFTER_MS = 10_000
 """A shorter delay is normal during an election or a restart."""

@@ -9,8 +9,8 @@ from pykbroker.base.text.words import pluralize
 from pykbroker.cli.progress import Progress
 from pykbroker.cli.reassigning.delays import Delays, format_partitions
 from pykbroker.cli.reassigning.snapshot import read_partitions
-from pykbroker.client import TopicPartition, reassignment_requests
-from pykbroker.client.cluster import RESTART_TIMEOUT_MS, Cluster
+from pykbroker.tools.client import TopicPartition, reassignment_requests
+from pykbroker.tools.client.cluster import RESTART_TIMEOUT_MS, Cluster
 
 BATCH_SIZE = 50
 

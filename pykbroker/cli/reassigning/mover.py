@@ -43,9 +43,9 @@ from pykbroker.cli.reassigning.snapshot import (
     read_reachable_disks,
 )
 from pykbroker.cli.reassigning.throttle import Throttle
-from pykbroker.client import TopicPartition, reassignment_requests
-from pykbroker.client.cluster import Cluster
-from pykbroker.client.errors import BrokerUnavailable, CommandError
+from pykbroker.tools.client import TopicPartition, reassignment_requests
+from pykbroker.tools.client.cluster import Cluster
+from pykbroker.tools.client.errors import BrokerUnavailable, CommandError
 
 MAX_IN_FLIGHT = 50
 STEP_INTERVAL_S = 0.1

@@ -7,8 +7,8 @@ from collections.abc import Collection, Sequence
 from pykbroker.base.text.words import pluralize
 from pykbroker.cli.reassigning.replica_placement import Assignment, place_replicas, replace_brokers
 from pykbroker.cli.reassigning.snapshot import Disks, Snapshot
-from pykbroker.client import TopicPartition
-from pykbroker.client.errors import CommandError, print_notice
+from pykbroker.tools.client import TopicPartition
+from pykbroker.tools.client.errors import CommandError, print_notice
 
 
 def plan_move(

@@ -11,8 +11,8 @@ from pykbroker.cli.reassigning.plans import how_to_uncordon
 from pykbroker.cli.reassigning.replica_placement import Assignment
 from pykbroker.cli.reassigning.snapshot import Disks, Snapshot
 from pykbroker.cli.tables import print_rows
-from pykbroker.client.errors import CommandError, print_notice
-from pykbroker.client.log_dir_requests import LogDirs, replica_sizes, usable_log_dirs
+from pykbroker.tools.client.errors import CommandError, print_notice
+from pykbroker.tools.client.log_dir_requests import LogDirs, replica_sizes, usable_log_dirs
 
 MAX_PERCENT_OF_FREE_SPACE = 90
 """The rest is left for the records that producers write during the copy."""

@@ -16,8 +16,8 @@ from collections import Counter, defaultdict
 from collections.abc import Collection, Mapping, Sequence
 
 from pykbroker.cli.reassigning.balancer import Balancer, Demand
-from pykbroker.client import TopicPartition
-from pykbroker.client.errors import CommandError
+from pykbroker.tools.client import TopicPartition
+from pykbroker.tools.client.errors import CommandError
 
 Assignment = Mapping[TopicPartition, Sequence[int]]
 """The replicas of each partition, with the preferred leader first."""

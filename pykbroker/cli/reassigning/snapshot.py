@@ -6,16 +6,16 @@ from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING, NamedTuple
 
-from pykbroker.client import TopicPartition, reassignment_requests
-from pykbroker.client.cluster import Cluster, attempts
-from pykbroker.client.errors import BrokerUnavailable, CommandError, broker_error
-from pykbroker.client.log_dir_requests import LogDirs, describe_log_dirs, is_cordoned, replica_sizes
-from pykbroker.client.topic_lookup import partitions_by_key, topic_metadata
+from pykbroker.tools.client import TopicPartition, reassignment_requests
+from pykbroker.tools.client.cluster import Cluster, attempts
+from pykbroker.tools.client.errors import BrokerUnavailable, CommandError, broker_error
+from pykbroker.tools.client.log_dir_requests import LogDirs, describe_log_dirs, is_cordoned, replica_sizes
+from pykbroker.tools.client.topic_lookup import partitions_by_key, topic_metadata
 from wire.errors import ErrorCode
 from wire.messages.metadata import MetadataRequest
 
 if TYPE_CHECKING:
-    from pykbroker.client.reassignment_requests import PartitionReassignment
+    from pykbroker.tools.client.reassignment_requests import PartitionReassignment
     from wire.messages.metadata import MetadataResponsePartition
 
 

@@ -28,9 +28,9 @@ from pykbroker.cli.kafka_scripts.reassignment_throttles import (
     THROTTLED_REPLICAS_CONFIGS,
     Move,
 )
-from pykbroker.client import TopicPartition, reassignment_requests
-from pykbroker.client.cluster import RESTART_TIMEOUT_MS, Cluster, attempts
-from pykbroker.client.config_requests import (
+from pykbroker.tools.client import TopicPartition, reassignment_requests
+from pykbroker.tools.client.cluster import RESTART_TIMEOUT_MS, Cluster, attempts
+from pykbroker.tools.client.config_requests import (
     BROKER,
     Config,
     alter_configs,
@@ -38,8 +38,8 @@ from pykbroker.client.config_requests import (
     describe_configs,
     describe_topic_configs,
 )
-from pykbroker.client.errors import BrokerUnavailable, CommandError
-from pykbroker.client.topic_lookup import all_topics
+from pykbroker.tools.client.errors import BrokerUnavailable, CommandError
+from pykbroker.tools.client.topic_lookup import all_topics
 from wire.messages.metadata import MetadataRequest
 
 RECEIPT_OFFSET = 1_000_000_000

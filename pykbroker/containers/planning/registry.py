@@ -21,7 +21,7 @@ from pykbroker.containers.planning.redpanda import INTERNAL_JAAS, INTERNAL_LISTE
 from pykbroker.containers.planning.start_command import StartCommand
 from pykbroker.containers.service import Service
 from pykbroker.containers.spec import RegistrySpec
-from pykbroker.registry.settings import CommandLine, RegistrySettings, read_settings
+from pykbroker.tools.registry.settings import CommandLine, RegistrySettings, read_settings
 
 logger = get_logger("pykbroker.containers")
 

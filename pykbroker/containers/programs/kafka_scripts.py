@@ -18,7 +18,6 @@ from tempfile import TemporaryDirectory
 from typing import IO, TYPE_CHECKING
 
 from pykbroker.base.processes.interpreter import python_command
-from pykbroker.client.setting_names import canonical_name
 from pykbroker.config.properties import parse_properties
 from pykbroker.containers.programs.endpoints import Endpoint, find_endpoint
 from pykbroker.containers.programs.scram import credentials_for_zookeeper, option_values
@@ -34,6 +33,7 @@ from pykbroker.containers.shell.system import (
     require_known,
 )
 from pykbroker.containers.spec import HOST
+from pykbroker.tools.client.setting_names import canonical_name
 
 if TYPE_CHECKING:
     from pykbroker.containers.programs.container import ContainerSystem

@@ -26,12 +26,12 @@ from pykbroker.config.listeners import broker_listeners
 from pykbroker.config.loading import load
 from pykbroker.config.paths import DataPaths, from_data_dir
 from pykbroker.errors import ConfigError
-from pykbroker.registry.settings import reject_security_variables
 from pykbroker.testing.broker import HOST, Broker
 from pykbroker.testing.control_port.control import ControlPort
 from pykbroker.testing.data.record_form import RecordForm
 from pykbroker.testing.kerberos_option import kerberos_security, write_client_files
 from pykbroker.testing.security import Security
+from pykbroker.tools.registry.settings import reject_security_variables
 
 if TYPE_CHECKING:
     from pykbroker.assembly.broker import Broker as Server

@@ -6,10 +6,10 @@ import ssl
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from pykbroker.registry.values.client import SCHEMA_NOT_FOUND, RegistryClient, SchemaUnavailable
-from pykbroker.registry.values.framing import parse_frame
-from pykbroker.registry.values.serde import deserialize
 from pykbroker.testing.security import certificates
+from pykbroker.tools.registry.values.client import SCHEMA_NOT_FOUND, RegistryClient, SchemaUnavailable
+from pykbroker.tools.registry.values.framing import parse_frame
+from pykbroker.tools.registry.values.serde import deserialize
 
 if TYPE_CHECKING:
     from pykbroker.testing.data.contents import StoredRecord

@@ -7,9 +7,9 @@ import os
 from collections.abc import Sequence
 
 from pykbroker.errors import StartError
-from pykbroker.registry.values.client import RegisteredSchema, RegistryClient
-from pykbroker.registry.values.schema_files import SchemaFiles
-from pykbroker.registry.values.serde import Serializer
+from pykbroker.tools.registry.values.client import RegisteredSchema, RegistryClient
+from pykbroker.tools.registry.values.schema_files import SchemaFiles
+from pykbroker.tools.registry.values.serde import Serializer
 
 SchemaPath = str | os.PathLike[str] | None
 

@@ -184,7 +184,7 @@ def partitions_by_member(
     group: AnyGroup, topic_names: Mapping[bytes, str]
 ) -> Sequence[Iterable[TopicPartition]]:
     """Return the partitions of each member, in the order of `group.members`."""
-    from pykbroker.client.group_descriptions import parse_assignment  # noqa: PLC0415
+    from pykbroker.tools.client.group_descriptions import parse_assignment  # noqa: PLC0415
 
     if isinstance(group, GroupDescription):
         is_consumer = group.protocol_type == "consumer"

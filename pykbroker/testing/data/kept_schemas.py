@@ -12,9 +12,9 @@ from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from pykbroker.log.batches.validate import AppendOrigin
-from pykbroker.registry.records import MALFORMED, SCHEMA, TOPIC, read_version
-from pykbroker.registry.subjects import reference_targets
 from pykbroker.testing.data import contents
+from pykbroker.tools.registry.records import MALFORMED, SCHEMA, TOPIC, read_version
+from pykbroker.tools.registry.subjects import reference_targets
 from wire.records.record import Record
 
 if TYPE_CHECKING:

@@ -14,17 +14,17 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from pykbroker.base.text.paths import parse_path
 from pykbroker.base.text.words import pluralize
-from pykbroker.client.errors import CommandError, print_notice
-from pykbroker.client.record_chunks import RecordChunk
-from pykbroker.client.record_files.import_options import ImportOptions, MixedTopics
-from pykbroker.client.record_files.import_source import read_source, spark_parts
-from pykbroker.client.record_files.partitioning import assign_partitions
-from pykbroker.client.record_files.segment_files import LOG_DIRECTORY, segments_in
 from pykbroker.core.cluster.topics import invalid_topic_name, is_internal
 from pykbroker.errors import ApiError, ExitCode, StartError
 from pykbroker.testing.data import contents
 from pykbroker.testing.data.record_form import RecordForm, partition_of_key
 from pykbroker.testing.data.reset import set_topic_config
+from pykbroker.tools.client.errors import CommandError, print_notice
+from pykbroker.tools.client.record_chunks import RecordChunk
+from pykbroker.tools.client.record_files.import_options import ImportOptions, MixedTopics
+from pykbroker.tools.client.record_files.import_source import read_source, spark_parts
+from pykbroker.tools.client.record_files.partitioning import assign_partitions
+from pykbroker.tools.client.record_files.segment_files import LOG_DIRECTORY, segments_in
 
 if TYPE_CHECKING:
     from pykbroker.assembly.broker import Broker as Server

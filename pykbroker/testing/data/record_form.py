@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import NamedTuple
 from zlib import crc32
 
-from pykbroker.client.partitioner import partition_for_key
+from pykbroker.tools.client.partitioner import partition_for_key
 
 FORMS = ("records", "lines", "table")
 PARTITIONERS = ("murmur2", "crc32")

@@ -8,11 +8,11 @@ from threading import Event, Lock
 from urllib.parse import quote
 
 from pykbroker.base.web.web_server import HttpError, ServerTls
-from pykbroker.client.settings import ClientSettings
-from pykbroker.registry.http.basic_auth import BrokerAuthenticator
-from pykbroker.registry.registry import ClusterAccess, HttpListener, Registry
 from pykbroker.server.peers.client_ids import OBSERVER_CLIENT_ID
 from pykbroker.testing.security import Security, certificates, client_settings
+from pykbroker.tools.client.settings import ClientSettings
+from pykbroker.tools.registry.http.basic_auth import BrokerAuthenticator
+from pykbroker.tools.registry.registry import ClusterAccess, HttpListener, Registry
 
 MAX_HOLD_S = 300.0
 

@@ -10,12 +10,12 @@ from pykbroker.containers.spec import ScramCredential
 from pykbroker.core.cluster.znodes import sanitize
 from pykbroker.core.security.scram import make_salt, stored_credential
 from pykbroker.errors import ConfigError, ExitCode, StartError
-from pykbroker.registry.settings.local_broker import choose_listener
 from pykbroker.server.peers.control_requests import API_VERSIONS
 from pykbroker.server.security.initial_users import SALT_BYTES
 from pykbroker.testing.broker import HOST
 from pykbroker.testing.hosting.launcher import LaunchedBroker
 from pykbroker.testing.simulated.disk import MemoryDisk
+from pykbroker.tools.registry.settings.local_broker import choose_listener
 from wire.messages.api_versions import ApiVersionsRequest
 from zk.errors import NoNode
 

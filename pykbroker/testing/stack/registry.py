@@ -4,17 +4,17 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from pykbroker.client.connection import Connect, ConnectionOptions, make_connector
-from pykbroker.client.settings import HOSTNAME_VERIFICATION, ClientSettings
 from pykbroker.containers.spec import RegistrySpec
 from pykbroker.errors import ExitCode, StartError
-from pykbroker.registry.errors import RegistryError
-from pykbroker.registry.registry import ClusterAccess, Registry
 from pykbroker.server.peers.client_ids import OBSERVER_CLIENT_ID
 from pykbroker.testing.broker import HOST
 from pykbroker.testing.stack.activity import Activity
 from pykbroker.testing.stack.broker import StackBroker
 from pykbroker.testing.stack.scram_users import ScramUsers
+from pykbroker.tools.client.connection import Connect, ConnectionOptions, make_connector
+from pykbroker.tools.client.settings import HOSTNAME_VERIFICATION, ClientSettings
+from pykbroker.tools.registry.errors import RegistryError
+from pykbroker.tools.registry.registry import ClusterAccess, Registry
 
 TIMEOUT_S = 60.0
 

@@ -6,9 +6,9 @@ import pytest
 
 from pykbroker.cli.progress import Progress
 from pykbroker.cli.reassigning import apache_kafka, delays, election, mover, snapshot
-from pykbroker.client.config_requests import BROKER, TOPIC, alter_configs
-from pykbroker.client.reassignment_requests import list_reassignments
 from pykbroker.testing import Cluster
+from pykbroker.tools.client.config_requests import BROKER, TOPIC, alter_configs
+from pykbroker.tools.client.reassignment_requests import list_reassignments
 from tests.support.cli.reassigning import ALTER_REASSIGNMENTS, Operator, small_topics
 from tests.support.waiting import eventually
 from wire.messages.describe_log_dirs import DescribeLogDirsResult

@@ -13,9 +13,9 @@ import pytest
 from confluent_kafka import Consumer
 
 from pykbroker.cli.kafka_scripts.console_formatter import DEFAULT_PROPERTIES, MessageFormatter
-from pykbroker.client.errors import CommandError
-from pykbroker.client.record_receiver import ConsumedRecord
 from pykbroker.testing import Broker
+from pykbroker.tools.client.errors import CommandError
+from pykbroker.tools.client.record_receiver import ConsumedRecord
 from tests.support.cli.fixtures import Run
 from tests.support.waiting import DEADLINE_S
 

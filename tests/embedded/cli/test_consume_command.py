@@ -19,17 +19,17 @@ import pytest
 from confluent_kafka import Consumer, KafkaError, Message, Producer
 
 from pykbroker import testing
-from pykbroker.client.cluster import Cluster, RetryingCluster
-from pykbroker.client.librdkafka import CONSUMER_PROTOCOL_SINCE, is_at_least
-from pykbroker.client.record_receiver import (
+from pykbroker.testing import Broker
+from pykbroker.tools.client.cluster import Cluster, RetryingCluster
+from pykbroker.tools.client.librdkafka import CONSUMER_PROTOCOL_SINCE, is_at_least
+from pykbroker.tools.client.record_receiver import (
     ConsumedRecord,
     GroupReceiver,
     RecordSource,
     StandaloneReceiver,
     TopicSubscription,
 )
-from pykbroker.client.settings import ClientSettings
-from pykbroker.testing import Broker
+from pykbroker.tools.client.settings import ClientSettings
 from tests.support.cli.fixtures import Run
 from tests.support.processes.process import PYKBROKER
 from tests.support.waiting import DEADLINE_S, eventually

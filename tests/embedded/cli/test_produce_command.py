@@ -7,12 +7,12 @@ from confluent_kafka import Producer
 
 from pykbroker.cli.kafka_scripts.kafka_console_producer import LINE_READER_DEFAULTS
 from pykbroker.cli.kafka_scripts.line_parser import LineParser
-from pykbroker.client.cluster import Cluster
-from pykbroker.client.errors import CommandError
-from pykbroker.client.librdkafka import is_at_least
-from pykbroker.client.record_sender import OutgoingRecord, RecordSender
-from pykbroker.client.topic_lookup import all_topics
 from pykbroker.testing import Broker
+from pykbroker.tools.client.cluster import Cluster
+from pykbroker.tools.client.errors import CommandError
+from pykbroker.tools.client.librdkafka import is_at_least
+from pykbroker.tools.client.record_sender import OutgoingRecord, RecordSender
+from pykbroker.tools.client.topic_lookup import all_topics
 from tests.support.cli.fixtures import Run
 
 BOTH = (["produce", "orders"], ["kafka-console-producer", "--topic", "orders"])
@@ -83,7 +83,7 @@ def test_no_callback_runs_while_a_fatal_error_is_pending(attempt, run, broker, m
             except SystemError as error:
                 pytest.fail(str(error))
 
-    monkeypatch.setattr("pykbroker.client.record_sender.Producer", CheckedProducer)
+    monkeypatch.setattr("pykbroker.tools.client.record_sender.Producer", CheckedProducer)
     broker.create_topic("orders")
     broker.faults.on("InitProducerId").fail("CLUSTER_AUTHORIZATION_FAILED")
     assert "the user needs the WRITE permission" in run("produce", "orders", "a").err
@@ -102,7 +102,7 @@ def test_topic_that_another_client_has_just_created_is_not_a_typo(run, broker, m
         return all_topics(cluster)
 
     broker.create_topic("order")
-    monkeypatch.setattr("pykbroker.client.topic_requests.all_topics", create_and_list)
+    monkeypatch.setattr("pykbroker.tools.client.topic_requests.all_topics", create_and_list)
     assert run("produce", "orders", "a").code == 0
 
 

@@ -12,9 +12,9 @@ import pytest
 from pykbroker.cli.kafka_scripts.kafka_reassign_partitions import current_assignment_json
 from pykbroker.cli.kafka_scripts.log_dir_moves import Replica, ReplicaLocation, format_move_status
 from pykbroker.cli.kafka_scripts.reassignment_throttles import plan_moves
-from pykbroker.client.cluster import Cluster as ClusterClient
-from pykbroker.client.reassignment_requests import PartitionReassignment, list_reassignments
 from pykbroker.testing import Broker, Cluster
+from pykbroker.tools.client.cluster import Cluster as ClusterClient
+from pykbroker.tools.client.reassignment_requests import PartitionReassignment, list_reassignments
 from tests.support.cli.fixtures import Run
 from tests.support.waiting import eventually
 from wire.errors import ErrorCode
@@ -41,7 +41,7 @@ def test_move_reassigns_a_topic(run_plain: Run, cluster: Cluster, monkeypatch: p
     assert run_plain(*move).err == "No partition needs to be reassigned.\n"
     with monkeypatch.context() as patch:
         unfinished = {("orders", number): PartitionReassignment([0, 1], [1], [0]) for number in (0, 1)}
-        patch.setattr("pykbroker.client.reassignment_requests.list_reassignments", lambda _: unfinished)
+        patch.setattr("pykbroker.tools.client.reassignment_requests.list_reassignments", lambda _: unfinished)
         again = run_plain("reassign", "move", "orders", "--output", "json", *where).json
         assert {len(each["new"]) for each in again} == {1}, (
             "a reassignment in progress must not inflate the replica count"

@@ -7,12 +7,12 @@ from pathlib import Path
 import pytest
 
 from pykbroker.base.machine.clock import SystemClock
-from pykbroker.client import connection
-from pykbroker.client.cluster import Cluster
-from pykbroker.client.errors import CommandError
-from pykbroker.client.librdkafka import security_settings
-from pykbroker.client.settings import ClientSettings
 from pykbroker.testing import Broker
+from pykbroker.tools.client import connection
+from pykbroker.tools.client.cluster import Cluster
+from pykbroker.tools.client.errors import CommandError
+from pykbroker.tools.client.librdkafka import security_settings
+from pykbroker.tools.client.settings import ClientSettings
 from tests.support.cli.fixtures import Run
 from wire.messages.metadata import MetadataRequest
 

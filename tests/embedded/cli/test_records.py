@@ -10,10 +10,10 @@ import pytest
 from confluent_kafka import Producer
 
 from pykbroker.cli.progress import Progress
-from pykbroker.client.cluster import Cluster
-from pykbroker.client.partitioner import murmur2
-from pykbroker.client.record_reader import RecordReader
 from pykbroker.testing import Broker
+from pykbroker.tools.client.cluster import Cluster
+from pykbroker.tools.client.partitioner import murmur2
+from pykbroker.tools.client.record_reader import RecordReader
 from tests.support.cli.fixtures import Run
 from tests.support.waiting import DEADLINE_S
 

@@ -16,16 +16,16 @@ from confluent_kafka.schema_registry.json_schema import JSONDeserializer, JSONSe
 from confluent_kafka.schema_registry.protobuf import ProtobufDeserializer, ProtobufSerializer
 from confluent_kafka.serialization import MessageField, SerializationContext
 
-from pykbroker.client.settings import ClientSettings
-from pykbroker.console.client_pool import ClientPool
-from pykbroker.console.listener import ConsoleListener
-from pykbroker.console.routes import ConsoleApi
-from pykbroker.registry.registry import ClusterAccess, HttpListener, Registry
-from pykbroker.registry.schemas import parse
-from pykbroker.registry.schemas.protobuf.schema import ProtobufSchema
-from pykbroker.registry.values.client import RegistryClient
-from pykbroker.registry.values.protobuf_data import new_message
 from pykbroker.testing import Broker
+from pykbroker.tools.client.settings import ClientSettings
+from pykbroker.tools.console.client_pool import ClientPool
+from pykbroker.tools.console.listener import ConsoleListener
+from pykbroker.tools.console.routes import ConsoleApi
+from pykbroker.tools.registry.registry import ClusterAccess, HttpListener, Registry
+from pykbroker.tools.registry.schemas import parse
+from pykbroker.tools.registry.schemas.protobuf.schema import ProtobufSchema
+from pykbroker.tools.registry.values.client import RegistryClient
+from pykbroker.tools.registry.values.protobuf_data import new_message
 from tests.support.chromium import PATH, Page
 from tests.support.cli.fixtures import Run
 from tests.support.json_http import apply_api, call_api, request_json

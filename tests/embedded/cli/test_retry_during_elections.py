@@ -8,9 +8,9 @@ from typing import Any
 
 import pytest
 
-from pykbroker.client import record_sender
-from pykbroker.client.topic_lookup import LATEST, list_offsets
 from pykbroker.testing import Broker
+from pykbroker.tools.client import record_sender
+from pykbroker.tools.client.topic_lookup import LATEST, list_offsets
 from tests.support.cli.fixtures import Run
 from wire.errors import ErrorCode
 from wire.messages.metadata import MetadataResponsePartition, MetadataResponseTopic

@@ -8,11 +8,11 @@ from itertools import count
 import pytest
 
 from pykbroker.api.handlers import metadata
-from pykbroker.client.cluster import Cluster, attempts
-from pykbroker.client.record_reader import RecordReader
 from pykbroker.errors import ApiError
 from pykbroker.testing import Broker
 from pykbroker.testing import Cluster as Brokers
+from pykbroker.tools.client.cluster import Cluster, attempts
+from pykbroker.tools.client.record_reader import RecordReader
 from tests.support.cli.fixtures import Run
 from tests.support.waiting import eventually
 from wire.errors import ErrorCode

@@ -8,17 +8,17 @@ from collections.abc import Iterator
 import pytest
 
 from pykbroker.base.web.web_server import HttpError
-from pykbroker.client.acl_requests import Acl, create_acls
-from pykbroker.client.cluster import Cluster
-from pykbroker.client.group_offsets import commit
-from pykbroker.console.client_pool import ClientPool
-from pykbroker.console.listener import ConsoleListener
-from pykbroker.console.routes import ConsoleApi
-from pykbroker.console.schemas import MAX_DIFF_LINES, diff
 from pykbroker.core.security.acls import ALL, DENY, PREFIXED, AclEntry, ResourcePattern
 from pykbroker.core.security.operations import ResourceType
-from pykbroker.registry.values.client import RegistryClient
 from pykbroker.testing import Broker
+from pykbroker.tools.client.acl_requests import Acl, create_acls
+from pykbroker.tools.client.cluster import Cluster
+from pykbroker.tools.client.group_offsets import commit
+from pykbroker.tools.console.client_pool import ClientPool
+from pykbroker.tools.console.listener import ConsoleListener
+from pykbroker.tools.console.routes import ConsoleApi
+from pykbroker.tools.console.schemas import MAX_DIFF_LINES, diff
+from pykbroker.tools.registry.values.client import RegistryClient
 from tests.support.chromium import PATH, Page
 from tests.support.cli.fixtures import Run
 

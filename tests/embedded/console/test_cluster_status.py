@@ -6,21 +6,21 @@ from contextlib import contextmanager
 
 import pytest
 
-from pykbroker.client.acl_requests import Acl, create_acls
-from pykbroker.client.cluster import Cluster as Client
-from pykbroker.client.errors import BrokerUnavailable
-from pykbroker.client.group_offsets import commit
-from pykbroker.client.settings import ClientSettings
-from pykbroker.console import broker_monitor, client_requests
-from pykbroker.console.broker_monitor import BrokerMonitor
-from pykbroker.console.brokers import role_of
-from pykbroker.console.client_pool import ClientPool
-from pykbroker.console.listener import ConsoleListener
-from pykbroker.console.routes import ConsoleApi
 from pykbroker.core.security.acls import ALL, ALLOW, AclEntry, ResourcePattern
 from pykbroker.core.security.operations import ResourceType
-from pykbroker.registry.values.client import RegistryClient
 from pykbroker.testing import Broker, Cluster
+from pykbroker.tools.client.acl_requests import Acl, create_acls
+from pykbroker.tools.client.cluster import Cluster as Client
+from pykbroker.tools.client.errors import BrokerUnavailable
+from pykbroker.tools.client.group_offsets import commit
+from pykbroker.tools.client.settings import ClientSettings
+from pykbroker.tools.console import broker_monitor, client_requests
+from pykbroker.tools.console.broker_monitor import BrokerMonitor
+from pykbroker.tools.console.brokers import role_of
+from pykbroker.tools.console.client_pool import ClientPool
+from pykbroker.tools.console.listener import ConsoleListener
+from pykbroker.tools.console.routes import ConsoleApi
+from pykbroker.tools.registry.values.client import RegistryClient
 from tests.support.chromium import PATH
 from tests.support.json_http import call_api
 from tests.support.waiting import DEADLINE_S, eventually

@@ -6,12 +6,12 @@ from collections.abc import Iterator
 
 import pytest
 
-from pykbroker.client.cluster import Cluster
-from pykbroker.client.group_offsets import commit
-from pykbroker.console.client_pool import ClientPool
-from pykbroker.console.listener import ConsoleListener
-from pykbroker.console.routes import ConsoleApi
 from pykbroker.testing import Broker
+from pykbroker.tools.client.cluster import Cluster
+from pykbroker.tools.client.group_offsets import commit
+from pykbroker.tools.console.client_pool import ClientPool
+from pykbroker.tools.console.listener import ConsoleListener
+from pykbroker.tools.console.routes import ConsoleApi
 from tests.support.chromium import PATH, Page
 
 MARKUP = "<img src=x onerror=document.title='owned'>"

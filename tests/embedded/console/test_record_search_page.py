@@ -12,13 +12,13 @@ from uuid import UUID
 import pytest
 
 from pykbroker.base.web.web_server import HttpError
-from pykbroker.console import client_pool, download, topic_scan
-from pykbroker.console.client_pool import ClientPool
-from pykbroker.console.listener import ConsoleListener
-from pykbroker.console.routes import GET_ROUTES, ConsoleApi
-from pykbroker.registry.values.client import RegistryClient, schema_document
-from pykbroker.registry.values.serde import Serializer
 from pykbroker.testing import Broker
+from pykbroker.tools.console import client_pool, download, topic_scan
+from pykbroker.tools.console.client_pool import ClientPool
+from pykbroker.tools.console.listener import ConsoleListener
+from pykbroker.tools.console.routes import GET_ROUTES, ConsoleApi
+from pykbroker.tools.registry.values.client import RegistryClient, schema_document
+from pykbroker.tools.registry.values.serde import Serializer
 from tests.support.chromium import PATH, Page
 from tests.support.cli.backups import transactional_producer
 from tests.support.cli.fixtures import Run

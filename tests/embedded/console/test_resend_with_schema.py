@@ -17,11 +17,11 @@ from confluent_kafka.schema_registry.protobuf import ProtobufDeserializer, Proto
 from confluent_kafka.serialization import SerializationContext
 
 from pykbroker.base.web.web_server import HttpError
-from pykbroker.console.client_pool import ClientPool
-from pykbroker.console.routes import ConsoleApi
-from pykbroker.registry.schemas import parse
-from pykbroker.registry.values.client import RegistryClient, schema_document
-from pykbroker.registry.values.protobuf_data import new_message
+from pykbroker.tools.console.client_pool import ClientPool
+from pykbroker.tools.console.routes import ConsoleApi
+from pykbroker.tools.registry.schemas import parse
+from pykbroker.tools.registry.values.client import RegistryClient, schema_document
+from pykbroker.tools.registry.values.protobuf_data import new_message
 from tests.support.json_http import request_json
 
 FIELDS = [{"name": "amount", "type": "long"}, {"name": "payee", "type": "string"}]

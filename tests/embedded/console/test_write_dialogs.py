@@ -6,13 +6,13 @@ import json
 
 import pytest
 
-from pykbroker.client.cluster import Cluster
-from pykbroker.client.group_offsets import commit, committed_offsets
-from pykbroker.console import opened_record, topic_scan
-from pykbroker.console.client_pool import ClientPool
-from pykbroker.console.listener import ConsoleListener
-from pykbroker.console.routes import ConsoleApi
-from pykbroker.registry.values.client import RegistryClient, schema_document
+from pykbroker.tools.client.cluster import Cluster
+from pykbroker.tools.client.group_offsets import commit, committed_offsets
+from pykbroker.tools.console import opened_record, topic_scan
+from pykbroker.tools.console.client_pool import ClientPool
+from pykbroker.tools.console.listener import ConsoleListener
+from pykbroker.tools.console.routes import ConsoleApi
+from pykbroker.tools.registry.values.client import RegistryClient, schema_document
 from tests.support.chromium import PATH
 from tests.support.console_page import click, enter, wait_for_text, wait_for_texts
 

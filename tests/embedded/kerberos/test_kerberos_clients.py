@@ -20,9 +20,6 @@ from kafka import KafkaProducer
 from kafka.errors import TopicAuthorizationFailedError
 
 from pykbroker.base.machine.world import real_world
-from pykbroker.client.connection import make_connector
-from pykbroker.client.errors import AuthenticationFailed
-from pykbroker.client.settings import ClientSettings
 from pykbroker.config.broker import BrokerConfig
 from pykbroker.config.jaas import KERBEROS_MODULE
 from pykbroker.config.listener_settings import ListenerSettings
@@ -30,6 +27,9 @@ from pykbroker.server.peers.sasl_authentication import inter_broker_credentials
 from pykbroker.testing import Broker
 from pykbroker.testing.kdc import Kdc
 from pykbroker.testing.kerberos import realm
+from pykbroker.tools.client.connection import make_connector
+from pykbroker.tools.client.errors import AuthenticationFailed
+from pykbroker.tools.client.settings import ClientSettings
 from tests.support.kerberos import needs_kerberos
 from tests.support.waiting import DEADLINE_S
 from wire.messages.create_delegation_token import CreateDelegationTokenRequest

@@ -20,10 +20,10 @@ from pykbroker.cli.console import console
 from pykbroker.config.jaas import PLAIN_MODULE
 from pykbroker.config.listeners import broker_listeners
 from pykbroker.config.loading import load
-from pykbroker.console.listener import ConsoleListener
 from pykbroker.testing import Broker, Cluster
 from pykbroker.testing.control_port import control
 from pykbroker.testing.security import certificates
+from pykbroker.tools.console.listener import ConsoleListener
 from pykbroker_conformance.harness.process import free_port
 from tests.support.machine.ipv6 import HAS_IPV6, accepts_ipv6
 from tests.support.processes.process import ServerProcess
@@ -284,7 +284,7 @@ def test_tap_and_record(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     from pykbroker.cli.tap import View
-    from pykbroker.traffic.viewer import Viewer
+    from pykbroker.tools.traffic.viewer import Viewer
 
     assert proxy_options.DEFAULT_LISTEN == "127.0.0.1:19092"
     monkeypatch.setattr(sys, "setswitchinterval", lambda seconds: None)

@@ -13,7 +13,7 @@ import pytest
 from tests.support.cli.fixtures import Run
 from tests.support.paths import ROOT
 
-CLIENTS = ROOT / "tests/unit/traffic/clients.pcapng"
+CLIENTS = ROOT / "tests/unit/tools/traffic/clients.pcapng"
 """A capture of confluent-kafka and kafka-python using topics and a group on one broker."""
 FIELDS = [
     "frame.number",

@@ -12,9 +12,9 @@ from pathlib import Path
 
 import pytest
 
-from pykbroker.client.cluster import Cluster
 from pykbroker.testing import Broker
-from pykbroker.traffic.viewer import print_notice
+from pykbroker.tools.client.cluster import Cluster
+from pykbroker.tools.traffic.viewer import print_notice
 from tests.support.cli.fixtures import Run
 from tests.support.traffic.running_tap import RunningTap
 from wire.messages.metadata import MetadataRequest

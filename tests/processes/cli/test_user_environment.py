@@ -18,7 +18,7 @@ from wire.records.record import Record, build_batch
 
 HTTP_CLIENTS = """
 import os
-from pykbroker.registry.values.client import RegistryClient
+from pykbroker.tools.registry.values.client import RegistryClient
 from pykbroker.testing.control_port.control_client import ControlTarget, call_control_port
 assert RegistryClient(os.environ["SCHEMA_REGISTRY_URL"]).subjects() == []
 control = ControlTarget(os.environ["PYKBROKER_CONTROL_URL"].removeprefix("http://"), None)

@@ -8,10 +8,10 @@ from pathlib import Path
 import pytest
 import trustme
 
-from pykbroker.client.cluster import Cluster
 from pykbroker.containers.planning.omissions import describe_omissions
 from pykbroker.errors import StartError
 from pykbroker.testing.stack.running import Stack
+from pykbroker.tools.client.cluster import Cluster
 from pykbroker_conformance.harness.process import free_port
 from tests.support.run.compose import Load, advertised, plan_of, running
 from wire.messages.describe_log_dirs import DescribeLogDirsRequest

@@ -5,9 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import closing
 
-from pykbroker.client import acl_requests, credentials
-from pykbroker.client.cluster import Cluster
-from pykbroker.client.config_requests import (
+from pykbroker.core.security.acls import AclFilter
+from pykbroker.tools.client import acl_requests, credentials
+from pykbroker.tools.client.cluster import Cluster
+from pykbroker.tools.client.config_requests import (
     BROKER,
     CLIENT_METRICS,
     GROUP,
@@ -16,13 +17,12 @@ from pykbroker.client.config_requests import (
     describe_configs,
     list_config_resources,
 )
-from pykbroker.client.errors import CommandError
-from pykbroker.client.group_descriptions import list_all_groups
-from pykbroker.client.group_offsets import committed_offsets
-from pykbroker.client.quota_requests import ENTITY_TYPES, describe_client_quotas
-from pykbroker.client.reassignment_requests import list_reassignments
-from pykbroker.client.topic_lookup import EARLIEST, LATEST, all_topics, list_offsets
-from pykbroker.core.security.acls import AclFilter
+from pykbroker.tools.client.errors import CommandError
+from pykbroker.tools.client.group_descriptions import list_all_groups
+from pykbroker.tools.client.group_offsets import committed_offsets
+from pykbroker.tools.client.quota_requests import ENTITY_TYPES, describe_client_quotas
+from pykbroker.tools.client.reassignment_requests import list_reassignments
+from pykbroker.tools.client.topic_lookup import EARLIEST, LATEST, all_topics, list_offsets
 
 REASSIGNING = "a reassignment is in progress"
 

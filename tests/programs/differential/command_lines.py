@@ -38,9 +38,9 @@ from fnmatch import fnmatchcase
 from pathlib import Path
 
 from pykbroker import cli
-from pykbroker.client.cluster import Cluster as ClusterClient
-from pykbroker.client.config_requests import BROKER, alter_configs, describe_configs
-from pykbroker.client.errors import CommandError
+from pykbroker.tools.client.cluster import Cluster as ClusterClient
+from pykbroker.tools.client.config_requests import BROKER, alter_configs, describe_configs
+from pykbroker.tools.client.errors import CommandError
 from pykbroker_conformance.harness.cluster import Cluster, PykbrokerCluster
 from pykbroker_conformance.harness.fetched import Unavailable
 from pykbroker_conformance.harness.process import BrokerProcess, PykbrokerProcess, StartFailed

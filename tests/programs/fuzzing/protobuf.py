@@ -16,8 +16,8 @@ from contextlib import suppress
 from functools import cache
 from random import Random
 
-from pykbroker.registry.schemas import InvalidSchema, Reference, Schema, parse
-from pykbroker.registry.schemas.protobuf.schema import ProtobufSchema
+from pykbroker.tools.registry.schemas import InvalidSchema, Reference, Schema, parse
+from pykbroker.tools.registry.schemas.protobuf.schema import ProtobufSchema
 from tests.support.registry.protobuf_generator import OPTIONS_FILE, OPTIONS_PATH, FileGenerator
 
 TOKEN = re.compile(r'"(?:[^"\\]|\\.)*"|\w+|\s+|.', re.DOTALL)

@@ -23,10 +23,10 @@ from random import Random
 from typing import Any
 from urllib.parse import quote, urlencode
 
-from pykbroker.registry.http.routes import ROUTES
-from pykbroker.registry.schemas import TYPES, InvalidSchema, Schema, parse
-from pykbroker.registry.schemas.json_schema.keywords import ALL_KEYWORDS, DRAFTS
 from pykbroker.testing import Broker
+from pykbroker.tools.registry.http.routes import ROUTES
+from pykbroker.tools.registry.schemas import TYPES, InvalidSchema, Schema, parse
+from pykbroker.tools.registry.schemas.json_schema.keywords import ALL_KEYWORDS, DRAFTS
 from tests.support.registry.rest_client import send
 
 MAX_CPU_S = 1.0

@@ -26,14 +26,14 @@ from typing import Any
 
 from google.protobuf.descriptor import FieldDescriptor
 
-from pykbroker.registry.schemas import InvalidSchema, Schema, parse
-from pykbroker.registry.schemas.avro.schema import AvroSchema
-from pykbroker.registry.schemas.avro.types import AvroType, Container, Enum, Fixed, Record, Union
-from pykbroker.registry.values.client import RegisteredSchema
-from pykbroker.registry.values.exact_json import parse_stored, to_json
-from pykbroker.registry.values.framing import Frame, encode_varint
-from pykbroker.registry.values.protobuf_data import new_message
-from pykbroker.registry.values.serde import Serializer, decode
+from pykbroker.tools.registry.schemas import InvalidSchema, Schema, parse
+from pykbroker.tools.registry.schemas.avro.schema import AvroSchema
+from pykbroker.tools.registry.schemas.avro.types import AvroType, Container, Enum, Fixed, Record, Union
+from pykbroker.tools.registry.values.client import RegisteredSchema
+from pykbroker.tools.registry.values.exact_json import parse_stored, to_json
+from pykbroker.tools.registry.values.framing import Frame, encode_varint
+from pykbroker.tools.registry.values.protobuf_data import new_message
+from pykbroker.tools.registry.values.serde import Serializer, decode
 
 NAMES = ["a", "base64", "string", "null", "map", "long", "value", "T0", "T1"]
 TEXTS = [*NAMES, "", "nan", "NaN", "-Infinity", "12.50", "2026-03-01", "é\x7f\u2028\0", "\U0001f600", "/w=="]

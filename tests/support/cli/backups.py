@@ -10,9 +10,9 @@ import pytest
 from confluent_kafka import Producer
 
 from pykbroker.cli.backups.folder import BackupFolder
-from pykbroker.client.cluster import Cluster
-from pykbroker.client.group_offsets import commit
 from pykbroker.testing import Broker
+from pykbroker.tools.client.cluster import Cluster
+from pykbroker.tools.client.group_offsets import commit
 from tests.support.cli.fixtures import CommandResult, Run
 from tests.support.waiting import DEADLINE_S
 

@@ -15,7 +15,7 @@ from pykbroker import cli
 from pykbroker.testing import Broker
 
 if TYPE_CHECKING:
-    from pykbroker.console.listener import ConsoleListener
+    from pykbroker.tools.console.listener import ConsoleListener
 
 
 class CommandResult(NamedTuple):
@@ -84,9 +84,9 @@ def run(run_plain: Run, broker: Broker) -> Run:
 @pytest.fixture(scope="module")
 def module_console(module_broker: Broker) -> Iterator[ConsoleListener]:
     """The web console, with write access."""
-    from pykbroker.console.client_pool import ClientPool
-    from pykbroker.console.listener import ConsoleListener
-    from pykbroker.console.routes import ConsoleApi
+    from pykbroker.tools.console.client_pool import ClientPool
+    from pykbroker.tools.console.listener import ConsoleListener
+    from pykbroker.tools.console.routes import ConsoleApi
 
     with ClientPool(module_broker.bootstrap_servers) as clients:
         api = ConsoleApi(clients, module_broker.requests, may_write=True)

@@ -5,10 +5,10 @@ from __future__ import annotations
 import json
 from typing import Any
 
-from pykbroker.registry.decisions.commands import Command, Register, SchemaRequest
-from pykbroker.registry.decisions.decide import decide
-from pykbroker.registry.records import Version, parse_key, parse_value, serialize_key, serialize_value
-from pykbroker.registry.subjects import Subjects
+from pykbroker.tools.registry.decisions.commands import Command, Register, SchemaRequest
+from pykbroker.tools.registry.decisions.decide import decide
+from pykbroker.tools.registry.records import Version, parse_key, parse_value, serialize_key, serialize_value
+from pykbroker.tools.registry.subjects import Subjects
 
 Log = dict[int, tuple[bytes, bytes | None]]
 """Keys and values by offset."""

@@ -15,8 +15,8 @@ from google.protobuf.message_factory import GetMessageClass
 from google.type import date_pb2
 from grpc_tools import protoc
 
-from pykbroker.registry.schemas.protobuf.elements import camel_case
-from pykbroker.registry.schemas.protobuf.well_known import CONFLUENT
+from pykbroker.tools.registry.schemas.protobuf.elements import camel_case
+from pykbroker.tools.registry.schemas.protobuf.well_known import CONFLUENT
 
 # Both packages install .proto files next to their modules.
 PROTOC_INCLUDE = Path(grpc_tools.__file__).parent / "_proto"

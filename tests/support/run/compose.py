@@ -9,13 +9,13 @@ from textwrap import dedent
 
 import pytest
 
-from pykbroker.client.cluster import Cluster
-from pykbroker.client.settings import ClientSettings
 from pykbroker.containers.planning.plan import Plan
 from pykbroker.containers.service import Service
 from pykbroker.run.compose.document import load_project
 from pykbroker.run.compose.service import services_of
 from pykbroker.testing.stack.running import Stack
+from pykbroker.tools.client.cluster import Cluster
+from pykbroker.tools.client.settings import ClientSettings
 from wire.messages.metadata import MetadataRequest
 
 Load = Callable[..., dict[str, Service]]

@@ -5,9 +5,9 @@ from __future__ import annotations
 import threading
 
 from pykbroker.cli.proxy_options import broker_connector
-from pykbroker.traffic.conversation import ExchangeListener
-from pykbroker.traffic.proxy import Tap
-from pykbroker.traffic.summary import ExchangeSummary, TopicNameCache
+from pykbroker.tools.traffic.conversation import ExchangeListener
+from pykbroker.tools.traffic.proxy import Tap
+from pykbroker.tools.traffic.summary import ExchangeSummary, TopicNameCache
 from tests.support.traffic.sample_messages import ExchangeCollector
 
 

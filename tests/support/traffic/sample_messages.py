@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
-from pykbroker.traffic.conversation import Conversation, Exchange, ExchangeListener, Peers, Timestamp
-from pykbroker.traffic.frames import MemoryBudget
+from pykbroker.tools.traffic.conversation import Conversation, Exchange, ExchangeListener, Peers, Timestamp
+from pykbroker.tools.traffic.frames import MemoryBudget
 from wire.framing import frame
 from wire.headers import build_request_header, build_response_header
 

@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from pykbroker.client.errors import CommandError
-from pykbroker.client.record_files.atomic_files import atomic_paths
 from pykbroker.log.directories.log_names import parse_log_name
+from pykbroker.tools.client.errors import CommandError
+from pykbroker.tools.client.record_files.atomic_files import atomic_paths
 
 
 def test_named_pipe_is_written_to_and_not_replaced(tmp_path: Path) -> None:

@@ -12,11 +12,11 @@ import pytest
 from pykbroker.base.machine.clock import SystemClock
 from pykbroker.cli.backups import backup_run, topic_copy
 from pykbroker.cli.backups.folder import BackupFolder
-from pykbroker.client import share_group_requests
-from pykbroker.client.cluster import Cluster
-from pykbroker.client.config_requests import TOPIC, alter_configs
-from pykbroker.client.record_reader import RecordReader
 from pykbroker.testing import Broker
+from pykbroker.tools.client import share_group_requests
+from pykbroker.tools.client.cluster import Cluster
+from pykbroker.tools.client.config_requests import TOPIC, alter_configs
+from pykbroker.tools.client.record_reader import RecordReader
 from tests.support.cli.backups import (
     Site,
     begin,
@@ -285,7 +285,7 @@ def test_partition_that_cannot_be_read_does_not_replace_a_compacted_topic(site, 
     site.old.produce("orders", "a", key="k")
     site.backup()
     run_later(monkeypatch, days=2)
-    monkeypatch.setattr("pykbroker.client.read_ends.last_stable_offsets", lambda *_: {})
+    monkeypatch.setattr("pykbroker.tools.client.read_ends.last_stable_offsets", lambda *_: {})
     site.backup("--transaction-wait", "0", code=1)
     site.restore()
     assert values(site.new) == ["a"]

@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from pykbroker.client.setting_names import canonical_name, to_librdkafka
-from pykbroker.client.settings import ClientSettings
 from pykbroker.testing import Broker
+from pykbroker.tools.client.setting_names import canonical_name, to_librdkafka
+from pykbroker.tools.client.settings import ClientSettings
 from tests.support.cli.fixtures import Run
 
 

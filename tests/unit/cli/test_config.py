@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from math import inf
 
-from pykbroker.client.quota_requests import as_number
 from pykbroker.testing import Broker
+from pykbroker.tools.client.quota_requests import as_number
 from tests.support.cli.fixtures import Run
 
 

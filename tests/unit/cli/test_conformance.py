@@ -11,7 +11,7 @@ import pytest
 from pykbroker.cli.progress import Progress
 from pykbroker.cli.suite_plan import STDOUT, SuitePlan, report_files
 from pykbroker.cli.suite_run import pytest_arguments, select_cases, suite_folder
-from pykbroker.client.errors import CommandError
+from pykbroker.tools.client.errors import CommandError
 from tests.support.cli.fixtures import Run
 
 SUITE = suite_folder()

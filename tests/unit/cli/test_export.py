@@ -13,10 +13,10 @@ from confluent_kafka import Producer
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from pykbroker.client.cluster import Cluster
-from pykbroker.client.record_chunks import RecordChunk
-from pykbroker.client.record_files.segment_files import read_segments
 from pykbroker.testing import Broker
+from pykbroker.tools.client.cluster import Cluster
+from pykbroker.tools.client.record_chunks import RecordChunk
+from pykbroker.tools.client.record_files.segment_files import read_segments
 from tests.support.cli.fixtures import Run
 from tests.support.waiting import DEADLINE_S
 from wire.records.batch import TRANSACTIONAL_BIT, Codec, read_header
@@ -150,12 +150,12 @@ def test_failed_export_leaves_no_complete_looking_file(
             assert run("export", "orders", "--to", str(tmp_path / target), *format).code == 1
     assert {each.name for each in tmp_path.rglob("*")} <= {"segments", "stdin"}
     with monkeypatch.context() as patch:
-        patch.setattr("pykbroker.client.record_reader.RecordReader.poll", interrupt)
+        patch.setattr("pykbroker.tools.client.record_reader.RecordReader.poll", interrupt)
         stopped = run("export", "orders", "--to", str(tmp_path / "orders.jsonl"))
     assert (stopped.code, stopped.err.strip()) == (130, "Interrupted: orders was not exported.")
     assert {each.name for each in tmp_path.rglob("*")} <= {"segments", "stdin"}
     with monkeypatch.context() as patch:
-        patch.setattr("pykbroker.client.record_reader.RecordReader.poll", terminate)
+        patch.setattr("pykbroker.tools.client.record_reader.RecordReader.poll", terminate)
         with pytest.raises(SystemExit, match="143"):
             run("export", "orders", "--to", str(tmp_path / "orders.jsonl"))
     assert {each.name for each in tmp_path.rglob("*")} <= {"segments", "stdin"}
@@ -224,7 +224,7 @@ def test_batch_with_a_lost_response_is_written_once(
     """In a cluster, another broker soon becomes the leader and may already have the batch."""
     nodes = Cluster.nodes
     monkeypatch.setattr(Cluster, "nodes", lambda cluster: [*nodes(cluster), 99])
-    monkeypatch.setattr("pykbroker.client.record_writer.BATCH_BYTES", 60)
+    monkeypatch.setattr("pykbroker.tools.client.record_writer.BATCH_BYTES", 60)
     broker.create_topic("orders")
     lines = "".join(f'{{"value": "{number}"}}\n' for number in range(9)).encode()
     with broker.faults.on(api="Produce", nth=2).close_connection_after():
@@ -295,8 +295,8 @@ def test_bad_files_and_options_are_reported(
 ) -> None:
     monkeypatch.chdir(tmp_path)
     monkeypatch.setitem(sys.modules, "pyarrow", None)
-    monkeypatch.setattr("pykbroker.client.record_files.import_source.READ_BYTES", 100)
-    monkeypatch.setattr("pykbroker.client.record_files.import_source.MAX_LINE_BYTES", 200)
+    monkeypatch.setattr("pykbroker.tools.client.record_files.import_source.READ_BYTES", 100)
+    monkeypatch.setattr("pykbroker.tools.client.record_files.import_source.MAX_LINE_BYTES", 200)
     broker.create_topic("orders")
     files = {
         "typo.jsonl": b'{"value": "1"}\n\n{"vlaue": "2"}',

@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-from pykbroker.client.record_files.export_documents import convert_export, outline_export
+from pykbroker.tools.client.record_files.export_documents import convert_export, outline_export
 from wire.records.json_lines import record_from_json, to_json_line
 from wire.records.record import Record
 
@@ -76,7 +76,7 @@ def test_outline_has_the_partitions_the_counts_and_the_oldest_timestamp():
 def test_unsuitable_end_of_an_export_is_found_before_anything_is_written(
     run, broker, tmp_path, monkeypatch, topic, partition, config, reason
 ):
-    monkeypatch.setattr("pykbroker.client.record_files.import_source.READ_BYTES", 500)
+    monkeypatch.setattr("pykbroker.tools.client.record_files.import_source.READ_BYTES", 500)
     broker.create_topic("orders", 2, {"retention.ms": -1} | config)
     last = to_json_line(topic, partition, UNUSUAL_RECORDS[0]._replace(value=b"x" * 2000), False)
     (tmp_path / "file").write_bytes(b"".join(LINES) + last.encode())

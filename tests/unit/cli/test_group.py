@@ -16,12 +16,12 @@ from confluent_kafka import Consumer
 from pykbroker.base.processes.programs import quote_argument
 from pykbroker.base.text.terminal import escape_line
 from pykbroker.cli import lag
-from pykbroker.client.cluster import Cluster
-from pykbroker.client.errors import CommandError
-from pykbroker.client.group_offsets import MAX_OFFSETS_PER_COMMIT, commit
-from pykbroker.client.group_requests import MAX_GROUPS_PER_REQUEST, send_to_coordinator
-from pykbroker.client.offset_target import Target, disambiguate, parse_target
 from pykbroker.testing import Broker
+from pykbroker.tools.client.cluster import Cluster
+from pykbroker.tools.client.errors import CommandError
+from pykbroker.tools.client.group_offsets import MAX_OFFSETS_PER_COMMIT, commit
+from pykbroker.tools.client.group_requests import MAX_GROUPS_PER_REQUEST, send_to_coordinator
+from pykbroker.tools.client.offset_target import Target, disambiguate, parse_target
 from tests.support.cli.fixtures import Run
 from tests.support.cli.groups import active_consumer, create_lagging_group
 from tests.support.waiting import DEADLINE_S, eventually

@@ -10,9 +10,9 @@ from pathlib import Path
 
 import pytest
 
-from pykbroker.client.cluster import Cluster
-from pykbroker.client.group_requests import send_to_coordinator
 from pykbroker.testing import Broker
+from pykbroker.tools.client.cluster import Cluster
+from pykbroker.tools.client.group_requests import send_to_coordinator
 from tests.support.cli.fixtures import CommandResult, Run
 from tests.support.cli.groups import active_consumer, create_lagging_group
 from wire.messages.streams_group_heartbeat import (

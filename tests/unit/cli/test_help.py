@@ -14,8 +14,8 @@ from pykbroker.cli import suite_run
 from pykbroker.cli.command_tree import Command, CommandGroup, import_command, read_help
 from pykbroker.cli.commands import MODULES, commands
 from pykbroker.errors import StartError
-from pykbroker.registry.settings import CommandLine
 from pykbroker.testing import Broker
+from pykbroker.tools.registry.settings import CommandLine
 from tests.support.cli.fixtures import Run
 from tests.support.paths import ROOT
 

@@ -11,9 +11,9 @@ from typing import Any
 
 import pytest
 
-from pykbroker.client.record_files.import_options import ImportOptions
-from pykbroker.client.record_files.import_source import read_records_file
 from pykbroker.testing import Broker
+from pykbroker.tools.client.record_files.import_options import ImportOptions
+from pykbroker.tools.client.record_files.import_source import read_records_file
 from tests.support.cli.fixtures import Run
 from tests.support.seeds import seeded_random
 
@@ -225,8 +225,8 @@ def test_consecutive_multiline_json_documents_are_accepted(import_file: Any) -> 
 
 def test_json_array_is_read_incrementally(import_file: Any, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("pykbroker.base.text.json_text.MIN_READ_CHARS", 100)
-    monkeypatch.setattr("pykbroker.client.record_files.import_source.READ_BYTES", 64)
-    monkeypatch.setattr("pykbroker.client.record_files.import_source.RECORDS_PER_CHUNK", 7)
+    monkeypatch.setattr("pykbroker.tools.client.record_files.import_source.READ_BYTES", 64)
+    monkeypatch.setattr("pykbroker.tools.client.record_files.import_source.RECORDS_PER_CHUNK", 7)
     assert import_file(json.dumps([PLAIN] * 50, indent=1).encode())[1] == ONE * 50
 
 

@@ -11,8 +11,8 @@ import pytest
 
 from pykbroker.cli.kafka_scripts.console_formatter import DEFAULT_PROPERTIES, MessageFormatter
 from pykbroker.cli.kafka_scripts.kafka_broker_api_versions import api_lines as lines_of_versions
-from pykbroker.client.record_receiver import ConsumedRecord
 from pykbroker.testing import Broker
+from pykbroker.tools.client.record_receiver import ConsumedRecord
 from tests.support.cli.fixtures import Run
 from tests.unit.cli.record_scripts import FILE, SETTINGS, split_command
 

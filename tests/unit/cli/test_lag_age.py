@@ -6,9 +6,9 @@ import pytest
 from confluent_kafka import Producer
 
 from pykbroker.base.text.times import format_age
-from pykbroker.client import lag_age
-from pykbroker.client.cluster import Cluster
-from pykbroker.client.group_offsets import commit
+from pykbroker.tools.client import lag_age
+from pykbroker.tools.client.cluster import Cluster
+from pykbroker.tools.client.group_offsets import commit
 from tests.support.waiting import DEADLINE_S, eventually
 
 NOW_MS = 1_500_000_000_000

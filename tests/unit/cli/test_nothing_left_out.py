@@ -10,11 +10,11 @@ import pytest
 from confluent_kafka import Producer
 
 from pykbroker.cli import consume
-from pykbroker.client import read_ends, topic_lookup
-from pykbroker.client.cluster import Cluster
-from pykbroker.client.record_files.segment_files import read_segments
-from pykbroker.client.record_reader import RecordReader
 from pykbroker.server.partitions.partition import Partition
+from pykbroker.tools.client import read_ends, topic_lookup
+from pykbroker.tools.client.cluster import Cluster
+from pykbroker.tools.client.record_files.segment_files import read_segments
+from pykbroker.tools.client.record_reader import RecordReader
 from tests.support.cli.interleaving import before_first_call
 from tests.support.waiting import DEADLINE_S
 

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from pykbroker.cli.kafka_scripts.reset_offsets import read_offsets
-from pykbroker.client.errors import CommandError
+from pykbroker.tools.client.errors import CommandError
 
 
 def read(tmp_path: Path, text: str, group: str = "g") -> object:

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from pykbroker.base.installation.name_clashes import describe_clash
-from pykbroker.client import librdkafka
+from pykbroker.tools.client import librdkafka
 from tests.support.cli.fixtures import Run
 from tests.support.paths import ROOT
 

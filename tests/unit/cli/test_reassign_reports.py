@@ -9,7 +9,7 @@ from pykbroker.cli.reassigning.delays import REPEAT_REPORT_MS, REPORT_AFTER_MS, 
 from pykbroker.cli.reassigning.plans import plan_balance, plan_drain, plan_move
 from pykbroker.cli.reassigning.preview import require_free_space
 from pykbroker.cli.reassigning.snapshot import Disks, PartitionState, Snapshot
-from pykbroker.client.errors import CommandError
+from pykbroker.tools.client.errors import CommandError
 from wire.errors import ErrorCode
 from wire.messages.describe_log_dirs import (
     DescribeLogDirsPartition,

@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 
 from pykbroker.cli.reassigning import balancer
 from pykbroker.cli.reassigning.replica_placement import place_replicas, replace_brokers
-from pykbroker.client.errors import CommandError
+from pykbroker.tools.client.errors import CommandError
 from tests.support.seeds import seeded_random
 
 

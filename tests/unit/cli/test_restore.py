@@ -10,13 +10,13 @@ import pytest
 from confluent_kafka import Producer
 
 from pykbroker.cli.backups import restore_run
-from pykbroker.client.cluster import Cluster
-from pykbroker.client.errors import CommandError
-from pykbroker.client.group_offsets import fetch_offsets
-from pykbroker.client.partial_import import read_tails
-from pykbroker.client.record_writer import RecordWriter
-from pykbroker.client.share_group_requests import set_start_offsets, start_offsets
 from pykbroker.testing import Broker
+from pykbroker.tools.client.cluster import Cluster
+from pykbroker.tools.client.errors import CommandError
+from pykbroker.tools.client.group_offsets import fetch_offsets
+from pykbroker.tools.client.partial_import import read_tails
+from pykbroker.tools.client.record_writer import RecordWriter
+from pykbroker.tools.client.share_group_requests import set_start_offsets, start_offsets
 from tests.support.cli.backups import (
     begin,
     contents,

@@ -6,10 +6,10 @@ import time
 
 import pytest
 
-from pykbroker.client.cluster import Cluster
-from pykbroker.client.retention_changes import effective_retention
-from pykbroker.console.changes import plan_setting_change
-from pykbroker.console.params import Params
+from pykbroker.tools.client.cluster import Cluster
+from pykbroker.tools.client.retention_changes import effective_retention
+from pykbroker.tools.console.changes import plan_setting_change
+from pykbroker.tools.console.params import Params
 
 DAY_MS = 86_400_000
 

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from pykbroker.cli.kafka_scripts.json_files import CURRENT, PROPOSED, read_rows
-from pykbroker.client.errors import CommandError
+from pykbroker.tools.client.errors import CommandError
 
 ROW = {"topic": "orders", "partition": 0, "replicas": [0, 1]}
 PLAN = json.dumps({"version": 1, "partitions": [ROW]})

@@ -39,7 +39,7 @@ def test_sizes_are_shown_if_the_broker_reports_them(run: Run, broker: Broker) ->
 def test_topics_are_listed_while_a_leader_does_not_report_sizes(
     run: Run, broker: Broker, monkeypatch
 ) -> None:
-    monkeypatch.setattr("pykbroker.client.log_dir_requests.SIZES_TIMEOUT_S", 0.01)
+    monkeypatch.setattr("pykbroker.tools.client.log_dir_requests.SIZES_TIMEOUT_S", 0.01)
     broker.create_topic("orders")
     with broker.faults.on("DescribeLogDirs").hold() as held:
         done = run("topics", "--output", "json")

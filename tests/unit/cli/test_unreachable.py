@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 
 from pykbroker.base.tls.dev_certificates import create_certificates
-from pykbroker.client.cluster import Cluster
 from pykbroker.testing import Broker
+from pykbroker.tools.client.cluster import Cluster
 from tests.support.cli.fixtures import Run
 from wire.messages.metadata import MetadataRequest
 
@@ -148,7 +148,7 @@ def test_missing_sasl_settings_are_suggested(run_plain: Run, tmp_path: Path) -> 
 
 def test_idle_connection_is_reopened(monkeypatch: pytest.MonkeyPatch) -> None:
     """The broker has closed the connection, for example while the command waited at a prompt."""
-    monkeypatch.setattr("pykbroker.client.connection.MAX_IDLE_MS", -1)
+    monkeypatch.setattr("pykbroker.tools.client.connection.MAX_IDLE_MS", -1)
     with (
         Broker() as broker,
         Cluster.bootstrap(broker.bootstrap_servers, None) as cluster,

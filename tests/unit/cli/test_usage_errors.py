@@ -13,9 +13,9 @@ from click.testing import CliRunner
 
 from pykbroker.cli.commands import commands
 from pykbroker.cli.exit_codes import INTERRUPTED, run_reporting_errors
-from pykbroker.client.errors import no_response_error
 from pykbroker.errors import ExitCode, StartError
 from pykbroker.testing import Broker
+from pykbroker.tools.client.errors import no_response_error
 from tests.support.cli.fixtures import Run
 
 COMMAND_LINE_ERRORS = {

@@ -6,10 +6,10 @@ from pathlib import Path
 
 import pytest
 
-from pykbroker.client.setting_names import CLIENT_SETTING_NAMES, to_librdkafka
-from pykbroker.client.settings import ClientSettings, read_client_settings
 from pykbroker.config.jaas import OAUTH_MODULE, SCRAM_MODULE
 from pykbroker.errors import ConfigError, StartError
+from pykbroker.tools.client.setting_names import CLIENT_SETTING_NAMES, to_librdkafka
+from pykbroker.tools.client.settings import ClientSettings, read_client_settings
 from tests.support.clocks import CountingClock
 
 CLOCK = CountingClock()

@@ -7,7 +7,6 @@ import sys
 import pytest
 
 from pykbroker.base.machine.clock import SystemClock
-from pykbroker.client.settings import ClientSettings
 from pykbroker.config.broker import BrokerConfig
 from pykbroker.config.file_view import FileView
 from pykbroker.config.jaas import KERBEROS_MODULE
@@ -16,6 +15,7 @@ from pykbroker.config.listener_settings import ListenerSettings
 from pykbroker.config.loading import load
 from pykbroker.credentials.kerberos_credentials import kerberos_credentials
 from pykbroker.errors import ConfigError
+from pykbroker.tools.client.settings import ClientSettings
 from tests.support.handlers.sasl_listener import SaslListener
 
 KEYTAB = 'useKeyTab=true keyTab="/k" principal="kafka/b0"'

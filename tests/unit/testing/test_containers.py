@@ -9,11 +9,11 @@ from pathlib import Path
 import pytest
 from confluent_kafka.admin import AdminClient
 
-from pykbroker.client.cluster import Cluster
-from pykbroker.client.errors import BrokerUnavailable
-from pykbroker.client.settings import ClientSettings
 from pykbroker.errors import StartError
 from pykbroker.testing import KafkaContainer, RedpandaContainer
+from pykbroker.tools.client.cluster import Cluster
+from pykbroker.tools.client.errors import BrokerUnavailable
+from pykbroker.tools.client.settings import ClientSettings
 from pykbroker_conformance.harness.process import free_port
 
 

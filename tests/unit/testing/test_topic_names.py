@@ -1,9 +1,9 @@
 """Recorded requests know the topic names as of their arrival, in memory that grows only with the number of topics."""
 
-from pykbroker.client.cluster import Cluster
-from pykbroker.client.settings import ClientSettings
 from pykbroker.testing import Broker, topic_names
 from pykbroker.testing.topic_names import TopicNameVersions
+from pykbroker.tools.client.cluster import Cluster
+from pykbroker.tools.client.settings import ClientSettings
 from tests.support.seeds import seeded_random
 from wire.messages.metadata import MetadataRequest, MetadataRequestTopic
 

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from pykbroker.base.machine.clock import SystemClock
-from pykbroker.client.connection import tls_context
+from pykbroker.tools.client.connection import tls_context
 from pykbroker_conformance.frame import Connection, Kafka, Kerberos, Setting, case
 from pykbroker_conformance.frame.sasl import REFUSED, handshake, is_authenticated, token
 from wire.messages.sasl_authenticate import SaslAuthenticateRequest

@@ -10,11 +10,11 @@ from typing import Any
 
 import pytest
 
-from pykbroker.client.errors import BrokerUnavailable
 from pykbroker.containers.images.families import FAMILIES, family_of
 from pykbroker.containers.images.recognition import declared_image
 from pykbroker.containers.planning.plan import Plan
 from pykbroker.errors import StartError
+from pykbroker.tools.client.errors import BrokerUnavailable
 from tests.support.run.compose import Load, advertised, running
 
 Read = Callable[..., dict[str, str]]

@@ -7,13 +7,13 @@ from http.client import HTTPConnection
 import pytest
 import trio
 
-from pykbroker.client.errors import BrokerUnavailable
 from pykbroker.containers.images.releases import kafka_release
 from pykbroker.containers.planning.clusters import MissingService
 from pykbroker.containers.planning.plan import Plan
 from pykbroker.containers.service import Service
 from pykbroker.errors import StartError
 from pykbroker.testing.stack.network import ContainerClients, LoopbackNetwork
+from pykbroker.tools.client.errors import BrokerUnavailable
 from tests.support.run.compose import Load, advertised, plan_of, running
 
 

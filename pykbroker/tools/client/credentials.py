@@ -1,0 +1,79 @@
+"""SCRAM credential requests: AlterUserScramCredentials and DescribeUserScramCredentials.
+
+The broker receives only the salted password, from which it derives the keys that it stores (core/security/scram.py).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from pykbroker.base.machine.clock import SystemClock
+from pykbroker.core.security.scram import make_salt, salted_password
+from pykbroker.core.security.scram_limits import MECHANISM_IDS, WARNING_PREFIX
+from pykbroker.errors import ExitCode
+from pykbroker.tools.client.cluster import Cluster
+from pykbroker.tools.client.errors import CommandError, print_notice
+from wire.messages.alter_user_scram_credentials import (
+    AlterUserScramCredentialsRequest,
+    ScramCredentialDeletion,
+    ScramCredentialUpsertion,
+)
+from wire.messages.describe_user_scram_credentials import (
+    DescribeUserScramCredentialsRequest,
+    UserName,
+)
+
+MECHANISM_CODES = {name: number for number, name in MECHANISM_IDS.items()}
+SALT_BYTES = 17
+
+
+def upsert_credentials(
+    cluster: Cluster, name: str, password: str, mechanisms: Sequence[str], iterations: int
+) -> None:
+    """Create or replace a user's credentials for these mechanisms, or for all if none is given."""
+    rows = []
+    for mechanism in mechanisms or MECHANISM_CODES:
+        salt = make_salt(SystemClock().random_bytes(SALT_BYTES))
+        salted = salted_password(mechanism, password, salt, iterations)
+        rows.append(
+            ScramCredentialUpsertion(
+                name=name,
+                mechanism=MECHANISM_CODES[mechanism],
+                iterations=iterations,
+                salt=salt,
+                salted_password=salted,
+            )
+        )
+    alter_credentials(cluster, AlterUserScramCredentialsRequest(upsertions=rows))
+
+
+def delete_credentials(cluster: Cluster, name: str, mechanisms: Sequence[str]) -> Sequence[str]:
+    """Delete a user's credentials for these mechanisms, or for all if none is given. Return the deleted mechanisms."""
+    mechanisms_to_delete = mechanisms or list((describe_credentials(cluster, name)).get(name, ()))
+    rows = [
+        ScramCredentialDeletion(name=name, mechanism=MECHANISM_CODES[each])
+        for each in mechanisms_to_delete or MECHANISM_CODES
+    ]
+    alter_credentials(cluster, AlterUserScramCredentialsRequest(deletions=rows))
+    return mechanisms_to_delete
+
+
+def describe_credentials(cluster: Cluster, *names: str) -> dict[str, dict[str, int]]:
+    """Return the iteration count of each mechanism, for these users or for all."""
+    request = DescribeUserScramCredentialsRequest(users=[UserName(name=name) for name in names])
+    response = cluster.send(request)
+    if response.error_code:
+        raise CommandError(response.error_message or f"error {response.error_code}", ExitCode.NOPERM)
+    return {
+        row.user: {MECHANISM_IDS[each.mechanism]: each.iterations for each in row.credential_infos}
+        for row in sorted(response.results, key=lambda row: row.user)
+    }
+
+
+def alter_credentials(cluster: Cluster, request: AlterUserScramCredentialsRequest) -> None:
+    response = cluster.send_to_controller(request)
+    for row in response.results:
+        if row.error_code:
+            raise CommandError(row.error_message or f"error {row.error_code}")
+        if row.error_message and row.error_message.startswith(WARNING_PREFIX):
+            print_notice(row.error_message)

@@ -1,0 +1,156 @@
+"""The offsets up to which a command reads if it must deliver everything that a topic has.
+
+Two things can hide records from such a command, and neither may end in success:
+
+- An open transaction. A `read_committed` consumer stops at the last stable offset, although other producers have
+  committed records after it. So the end is the high watermark at the start, and the command waits until the last stable
+  offset has reached it. Transactions that begin later do not matter, so a topic that always has one open can be read.
+- A new leader that does not know its high watermark yet (KIP-207). That lasts for as long as too few replicas are in
+  sync, as on full disks. It rejects ListOffsets but serves Fetch, whose response has a lower bound of the end. Such an
+  end is uncertain. It is good for reading, but a group that is reset to it would repeat records.
+
+    ends = readable_ends(cluster, topics)
+    require_stable(cluster, ends.offsets)
+    ...  # read up to ends.offsets
+    ends.require_certain()
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from typing import TYPE_CHECKING, NamedTuple
+
+from pykbroker.base.text.words import join_first
+from pykbroker.tools.client import TopicPartition
+from pykbroker.tools.client.cluster import Cluster, attempts
+from pykbroker.tools.client.errors import CommandError, print_notice, require_success
+from pykbroker.tools.client.record_reader import fetch
+from pykbroker.tools.client.topic_lookup import (
+    EARLIEST,
+    LATEST,
+    current_metadata,
+    list_offsets,
+    partitions_by_key,
+    settled_offset_entries,
+)
+from pykbroker.tools.client.transaction_requests import all_transactions, describe_producers
+from wire.errors import ErrorCode
+
+if TYPE_CHECKING:
+    from wire.messages.metadata import MetadataResponseTopic
+
+TRANSACTION_WAIT_MS = 30_000
+SILENT_ATTEMPTS = 10  # about a second
+
+
+class ReadableEnds(NamedTuple):
+    """The end offset of each partition that has a leader. Those of the `uncertain` partitions may be too low."""
+
+    offsets: dict[TopicPartition, int]
+    uncertain: list[TopicPartition]
+
+    def require_certain(self, consequence: str = "the output may be incomplete") -> None:
+        if self.uncertain:
+            names = join_first([f"{topic}-{number}" for topic, number in self.uncertain])
+            raise CommandError(
+                f"{consequence}, because the high watermark of {names} is unknown since a change of leader"
+                " (OFFSET_NOT_AVAILABLE); that lasts while too few replicas are in sync, such as on full disks"
+            )
+
+
+def readable_ends(
+    cluster: Cluster,
+    topics: Sequence[MetadataResponseTopic],
+    committed_only: bool = False,
+    skip_errors: bool = False,
+) -> ReadableEnds:
+    """Return the high watermarks, or the last stable offsets with `committed_only`.
+
+    With `skip_errors`, omit the partitions for which the leader returns an error.
+    """
+    ends = ReadableEnds({}, [])
+    for tp, row in sorted(settled_offset_entries(cluster, topics, LATEST, committed_only).items()):
+        if row.error_code == ErrorCode.OFFSET_NOT_AVAILABLE:
+            ends.uncertain.append(tp)
+        elif not (skip_errors and row.error_code):
+            require_success(row, f"{tp[0]}-{tp[1]}")
+            ends.offsets[tp] = row.offset
+    if ends.uncertain:
+        ends.offsets.update(fetched_ends(cluster, ends.uncertain, committed_only))
+    return ends
+
+
+def fetched_ends(
+    cluster: Cluster, partitions: Sequence[TopicPartition], committed_only: bool
+) -> dict[TopicPartition, int]:
+    """Return the ends that the leaders report in Fetch responses. Omit the partitions that cannot be fetched."""
+    topics = current_metadata(cluster, partitions)
+    metadata = partitions_by_key(topics)
+    ends = {}
+    for (topic, number), first in list_offsets(cluster, topics, EARLIEST).items():
+        leader = metadata[topic, number].leader_id
+        for row in fetch(cluster, topic, leader, {number: first}, 0, committed_only):
+            if not row.error_code:
+                ends[topic, number] = row.last_stable_offset if committed_only else row.high_watermark
+    return ends
+
+
+def stable_ends(
+    cluster: Cluster, ends: Mapping[TopicPartition, int], timeout_ms: int
+) -> dict[TopicPartition, int]:
+    """Wait until no transaction is open before these ends. Return them, lowered to where one is still open."""
+    stable = dict.fromkeys(ends, 0)
+    waiting = [tp for tp, end in ends.items() if end > 0]
+    for attempt, _ in enumerate(attempts(timeout_ms)):
+        if attempt == SILENT_ATTEMPTS:
+            topic, number = waiting[0]
+            print_notice(f"Waiting up to {timeout_ms // 1000} s for an open transaction in {topic}-{number}.")
+        for tp, offset in last_stable_offsets(cluster, waiting).items():
+            stable[tp] = min(offset, ends[tp])
+        waiting = [tp for tp in waiting if stable[tp] < ends[tp]]
+        if not waiting:
+            break
+    return stable
+
+
+def last_stable_offsets(cluster: Cluster, partitions: Sequence[TopicPartition]) -> dict[TopicPartition, int]:
+    """Return what the leaders report at once. A lower bound will do, so this does not wait for a new leader."""
+    if not partitions:
+        return {}
+    topics = current_metadata(cluster, partitions)
+    offsets = list_offsets(cluster, topics, LATEST, committed_only=True, skip_errors=True)
+    if missing := [tp for tp in partitions if tp not in offsets]:
+        offsets |= fetched_ends(cluster, missing, committed_only=True)
+    return offsets
+
+
+def require_stable(cluster: Cluster, ends: Mapping[TopicPartition, int]) -> None:
+    """Wait until no transaction is open before these ends, or raise CommandError."""
+    require_reached(cluster, stable_ends(cluster, ends, TRANSACTION_WAIT_MS), ends)
+
+
+def require_reached(
+    cluster: Cluster, stable: Mapping[TopicPartition, int], ends: Mapping[TopicPartition, int]
+) -> None:
+    """Raise CommandError, which names a transaction, if the result of `stable_ends` is lower than `ends`."""
+    for tp, end in ends.items():
+        if stable[tp] < end:
+            raise CommandError(
+                f"{tp[0]}-{tp[1]}: {describe_open_transaction(cluster, tp, stable[tp])} is still open, and hides"
+                f" the offsets {stable[tp]} to {end - 1}; try again when it has ended, or end it with"
+                " `pykbroker transactions abort`"
+            )
+
+
+def describe_open_transaction(cluster: Cluster, tp: TopicPartition, first_offset: int) -> str:
+    """Name the transaction that begins at an offset, as far as the user's permissions and the broker allow."""
+    description = "a transaction"
+    with suppress(CommandError):
+        leader = partitions_by_key(current_metadata(cluster, [tp]))[tp].leader_id
+        for _, producer in describe_producers(cluster, [tp], leader):
+            if 0 <= producer.current_txn_start_offset <= first_offset:
+                description = f"the transaction of producer {producer.producer_id}"
+                for _, listed in all_transactions(cluster, producer_id_filters=[producer.producer_id]):
+                    return f"transaction {listed.transactional_id}"
+    return description

@@ -1,0 +1,211 @@
+"""Conversion of parsed JSON documents and CSV rows to chunks of records, with the right bytes."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import Any
+
+from pykbroker.tools.client.errors import CommandError
+from pykbroker.tools.client.record_chunks import RecordChunk, ordered_chunks
+from pykbroker.tools.client.record_files.byte_encodings import DECODERS, TEXT, Origin, detect_encoding
+from pykbroker.tools.client.record_files.csv_records import EMPTY_CELL
+from pykbroker.tools.client.record_files.foreign_records import (
+    KCAT_FIELDS,
+    SPARK_FIELD,
+    NotARecord,
+    is_export,
+    is_from_topic,
+    normalize_record,
+    rows_of_columns,
+    with_json_as_text,
+)
+from pykbroker.tools.client.record_files.import_options import ImportOptions
+from wire.records.json_lines import KNOWN_FIELDS, record_from_json, to_json_value
+from wire.records.record import Record
+
+NumberedValue = tuple[int, Any]
+"""A line number, and the JSON value that begins there."""
+REPLACEMENT = "\N{REPLACEMENT CHARACTER}"
+DETECTED_TEXT = "detected text"
+"""The encoding of a field that is text although the user has not said so."""
+
+
+@dataclass(slots=True)
+class Document:
+    """A record with the field names of an export. `origin` is None if it is from an export."""
+
+    line: int
+    fields: Any
+    origin: Origin | None
+
+
+class LineError(ValueError):
+    def __init__(self, line: int, reason: object) -> None:
+        super().__init__(f"line {line}: {reason}")
+
+
+def convert_documents(
+    values: Sequence[NumberedValue], name: str, options: ImportOptions, origin: Origin = Origin.JSON
+) -> Iterator[RecordChunk]:
+    """Convert a batch of documents. The records before a malformed one are yielded before the error is raised."""
+    failure = None
+    documents: list[Document] = []
+    try:
+        for line, value in values:
+            if not isinstance(value, dict) or is_export(value):
+                documents.append(Document(line, value, None))
+            else:
+                documents += normalized(line, value, origin, options)
+    except LineError as error:
+        failure = error
+    options.require_one_topic(
+        name, (each.fields.get("topic") for each in documents if isinstance(each.fields, dict))
+    )
+
+    by_topic: dict[str | None, list[tuple[int | None, Record]]] = defaultdict(list)
+    append_time_partitions = set()
+    try:
+        detect_encodings(documents, options)
+        for document in documents:
+            partition, record, is_append_time = to_record(document, name, options)
+            by_topic[kept_topic(document, options)].append((partition, record))
+            if is_append_time:
+                append_time_partitions.add(partition)
+    except LineError as error:
+        failure = error
+
+    # Yield the earlier records, so that the line number shows how far the import got.
+    for topic, rows in by_topic.items():
+        yield from (chunk._replace(topic=topic) for chunk in ordered_chunks(rows, append_time_partitions))
+    if failure is not None:
+        raise CommandError(f"{name}, {failure}")
+
+
+def kept_topic(document: Document, options: ImportOptions) -> str | None:
+    try:
+        return options.kept_topic(document.fields.get("topic"))
+    except ValueError as error:
+        raise LineError(document.line, error) from None
+
+
+def normalized(line: int, value: dict[str, Any], origin: Origin, options: ImportOptions) -> list[Document]:
+    """Return the record in another tool's document, or all records in pandas' object of columns. Raise LineError."""
+    if origin is Origin.JSON and type(value.get(SPARK_FIELD)) is int:
+        origin = Origin.SPARK_JSON
+    elif origin is Origin.SPARK_CSV and not value.get("timestamp_type", "").isdecimal():
+        origin = Origin.CSV
+    elif origin is Origin.JSON and value.keys() >= KCAT_FIELDS:
+        origin = Origin.KCAT
+    try:
+        return [Document(line, normalize_record(row), origin) for row in rows_of_columns(value) or [value]]
+    except NotARecord as error:
+        raise LineError(line, f"{error}; {options.lines_hint}") from None
+    except ValueError as error:
+        raise LineError(line, error) from None
+
+
+def detect_encodings(documents: Sequence[Document], options: ImportOptions) -> None:
+    """Decide the encoding of each field that these documents are the first to have. Raise LineError."""
+    documents = [document for document in documents if document.origin is not None]
+    # Keys and values that are ambiguous by themselves get a second chance, once the other field is decided.
+    for field in ("value", "key"):
+        with suppress(LineError):
+            detect_field(field, documents, options)
+    for field in ("value", "key", "headers"):
+        detect_field(field, documents, options)
+
+
+def detect_field(field: str, documents: Sequence[Document], options: ImportOptions) -> None:
+    if field in options.encodings:
+        return
+    cells = [(document, cell) for document in documents for cell in text_cells(document, field)]
+    if not cells:
+        return
+    first, _ = cells[0]
+    assert first.origin is not None
+    texts = [cell for _, cell in cells]
+    try:
+        encoding = detect_encoding(field, texts, first.origin, options.encodings.values(), options.notify)
+    except ValueError as error:
+        raise LineError(first.line, error) from None
+    options.encodings[field] = DETECTED_TEXT if encoding == TEXT else encoding
+
+
+def text_cells(document: Document, field: str) -> list[str]:
+    """Return the non-empty strings in a document's field."""
+    value = document.fields.get(field)
+    cells = [header["value"] for header in value or ()] if field == "headers" else [value]
+    return [cell for cell in cells if cell and isinstance(cell, str)]
+
+
+def to_record(document: Document, name: str, options: ImportOptions) -> tuple[int | None, Record, bool]:
+    """Return what `record_from_json` does. Raise LineError."""
+    fields = document.fields
+    try:
+        if isinstance(fields, dict):
+            if "value" in fields:
+                options.has_value = True
+            elif document.origin is not None:
+                options.omitted_value = options.omitted_value or f"{name}, line {document.line}"
+                fields["value"] = None
+            if options.encodings or document.origin is not None:
+                decode_fields(document, options)
+            fields = with_json_as_text(fields)
+        return record_from_json(fields, options.now_ms)
+    except ValueError as error:
+        is_record = isinstance(fields, dict) and KNOWN_FIELDS.issuperset(fields)
+        raise LineError(document.line, error if is_record else f"{error}; {options.lines_hint}") from None
+
+
+def decode_fields(document: Document, options: ImportOptions) -> None:
+    """Replace the encoded cells of a document with their bytes, in the form of an export. Raise ValueError."""
+    fields = document.fields
+    for field in ("key", "value"):
+        cell = fields.get(field)
+        encoding = options.encodings.get(field, DETECTED_TEXT)
+        if cell is EMPTY_CELL:
+            check_empty_is_null(encoding)
+            fields[field] = None
+        elif isinstance(cell, str) and encoding in DECODERS:
+            fields[field] = decode_cell(field, cell, encoding)
+        elif isinstance(cell, str) and encoding == DETECTED_TEXT and document.origin is not None:
+            check_not_replaced(document, field, cell, field)
+
+    headers = fields.get("headers")
+    encoding = options.encodings.get("headers", DETECTED_TEXT)
+    is_declared_text = TEXT in (encoding, options.encodings.get("value"))
+    for header in headers if isinstance(headers, list) else ():
+        cell = header.get("value") if isinstance(header, dict) else None
+        if isinstance(cell, str) and encoding in DECODERS:
+            header["value"] = decode_cell("header", cell, encoding)
+        elif isinstance(cell, str) and not is_declared_text and document.origin is not None:
+            check_not_replaced(document, "header", cell, "value")
+
+
+def decode_cell(field: str, cell: str, encoding: str) -> object:
+    data = DECODERS[encoding](cell)
+    if data is None:
+        raise ValueError(
+            f"its {field} is not in the encoding {encoding}, which the import uses for all {field}s"
+        )
+    return to_json_value(data)
+
+
+def check_empty_is_null(encoding: str) -> None:
+    """Raise ValueError if an empty CSV cell could also be a value of zero bytes in this encoding."""
+    decode = DECODERS.get(encoding)
+    if decode is None or decode("") is not None:
+        meanings = 'an empty string ({"value": ""}) or a tombstone ({"value": null})'
+        raise ValueError(f"its value is empty, which could be {meanings}; use JSON Lines instead")
+
+
+def check_not_replaced(document: Document, field: str, cell: str, option: str) -> None:
+    """Raise ValueError if the program that dumped a topic has replaced bytes, as rpk and Spark's casts do."""
+    if REPLACEMENT in cell and is_from_topic(document.fields) and document.origin is not Origin.KCAT:
+        raise ValueError(
+            f"its {field} has the character U+FFFD, which rpk and Spark write in place of bytes that are not UTF-8;"
+            f" dump the topic with `pykbroker export`, or store the text with `pykbroker import --{option}-encoding text`"
+        )

@@ -1,0 +1,230 @@
+"""A consumer that returns batches exactly as the leaders store them, including transactions and offset gaps.
+
+An export cannot use librdkafka, which returns only records and truncates a header name at a zero byte.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
+from typing import NamedTuple
+
+from pykbroker.base.machine import system
+from pykbroker.base.machine.clock import SystemClock
+from pykbroker.tools.client.cluster import RETRY_BACKOFF_S, Cluster
+from pykbroker.tools.client.errors import BrokerUnavailable, CommandError, NotFound, broker_error, error_of
+from pykbroker.tools.client.topic_lookup import EARLIEST, current_metadata, list_offsets, require_topics
+from wire.errors import ErrorCode, WireError
+from wire.messages.fetch import FetchPartition, FetchRequest, FetchTopic, PartitionData
+from wire.records.compression import MAX_LIMIT
+from wire.records.record import Record
+from wire.records.visible import next_fetch_offset, visible_batches
+
+FETCH_MAX_BYTES = 8 * 1024 * 1024
+PARTITION_MAX_BYTES = 1024 * 1024
+MAX_WAIT_MS = 500
+NO_TOPIC_ID = bytes(16)
+TOPIC_ID_VERSIONS = (4, 18)
+"""The usable Fetch versions if the topic ID is known. The newer ones use the ID, and so never read a recreated topic."""
+UNAVAILABLE_TIMEOUT_MS = (
+    300_000  # for a broker that has responded before to restart or be replaced as the leader
+)
+
+
+class FetchedRecord(NamedTuple):
+    """A record and its partition. `is_append_time` means that the broker set the timestamp."""
+
+    partition: int
+    record: Record
+    is_append_time: bool = False
+
+
+class FetchedBatches(NamedTuple):
+    """The stored batches of one partition. The first may begin before `fetch_offset`, and the last may be incomplete.
+
+    `aborted` holds the producer ID and the first offset of each aborted transaction.
+    """
+
+    partition: int
+    fetch_offset: int
+    data: bytes
+    aborted: Sequence[tuple[int, int]]
+
+
+class RecordsDeleted(CommandError):
+    """Retention or DeleteRecords has removed the offsets from `begin` up to `end` before they were read."""
+
+    def __init__(self, topic: str, partition: int, begin: int, end: int) -> None:
+        super().__init__(
+            f"{topic}-{partition}: the offsets {begin} to {end - 1} were deleted before they could be read;"
+            " try again, with a longer retention if that has deleted them"
+        )
+        self.partition = partition
+        self.begin = begin
+        self.end = end
+
+
+class RecordReader:
+    """Reads partitions of one topic.
+
+    Args:
+        positions: The next offset to read in each partition. The attribute advances with each fetch.
+        ends: The offset at which to stop in each partition, or None to read forever.
+        committed_only: Skip the records of open and aborted transactions.
+        skips_deleted: Continue at the log start offset if it overtakes the reader, instead of raising RecordsDeleted.
+    """
+
+    def __init__(
+        self,
+        cluster: Cluster,
+        topic: str,
+        positions: Mapping[int, int],
+        ends: Mapping[int, int] | None,
+        committed_only: bool = False,
+        skips_deleted: bool = False,
+    ) -> None:
+        self._cluster = cluster
+        self._topic = topic
+        self.positions = dict(positions)
+        self._ends = None if ends is None else dict(ends)
+        self._committed_only = committed_only
+        self._skips_deleted = skips_deleted
+        self._leaders: dict[int, int] = {}
+        self._topic_id = NO_TOPIC_ID
+        self._clock = SystemClock()
+        self._retry_deadline_ms = 0  # Do not wait for a broker that has never responded.
+
+    def unfinished_partitions(self) -> list[int]:
+        """Return the partitions that have not been read to their end."""
+        if self._ends is None:
+            return list(self.positions)
+        return [number for number, offset in self.positions.items() if offset < self._ends[number]]
+
+    def extend_end(self, partition: int) -> None:
+        """Move a partition's end so that at least one more batch is read."""
+        if self._ends is not None:
+            self._ends[partition] = max(self._ends[partition], self.positions[partition] + 1)
+
+    def poll(self) -> list[FetchedRecord]:
+        """Return the next records, or none after waiting for half a second."""
+        return [record for fetched in self.fetch() for record in self._visible_records(fetched)]
+
+    def fetch(self) -> list[FetchedBatches]:
+        """Return the next batches as they are stored."""
+        if not self._leaders:
+            self._find_leaders()
+        by_leader = defaultdict(list)
+        for number in self.unfinished_partitions():
+            by_leader[self._leaders.get(number, -1)].append(number)
+        leaderless = by_leader.pop(-1, [])
+        fetched = []
+        for leader, numbers in by_leader.items():
+            positions = {number: self.positions[number] for number in numbers}
+            wait_ms = MAX_WAIT_MS // len(by_leader)
+            try:
+                response = fetch(
+                    self._cluster,
+                    self._topic,
+                    leader,
+                    positions,
+                    wait_ms,
+                    self._committed_only,
+                    self._topic_id,
+                )
+            except BrokerUnavailable:
+                if self._clock.monotonic_ms() > self._retry_deadline_ms:
+                    raise
+                leaderless += numbers  # Other brokers will take over these partitions.
+                continue
+            self._retry_deadline_ms = self._clock.monotonic_ms() + UNAVAILABLE_TIMEOUT_MS
+            for row in response:
+                if row.error_code and error_of(row.error_code).retriable:
+                    leaderless.append(row.partition_index)
+                else:
+                    fetched.append(self._process_partition(row))
+        if leaderless:
+            system.time.sleep(RETRY_BACKOFF_S)  # Give the leader election some time.
+            with suppress(BrokerUnavailable):
+                self._find_leaders()
+        return fetched
+
+    def _find_leaders(self) -> None:
+        (topic,) = require_topics(self._cluster, [self._topic])
+        topic_id = bytes(topic.topic_id)
+        if self._topic_id not in (NO_TOPIC_ID, topic_id):
+            raise NotFound(f"topic {self._topic} was deleted and recreated while it was being read")
+        self._topic_id = topic_id
+        self._leaders = {each.partition_index: each.leader_id for each in topic.partitions}
+
+    def _process_partition(self, row: PartitionData) -> FetchedBatches:
+        number = row.partition_index
+        fetch_offset = self.positions[number]
+        if (
+            row.error_code == ErrorCode.OFFSET_OUT_OF_RANGE
+            and (first := self._first_offset(number)) > fetch_offset
+        ):
+            if not self._skips_deleted:
+                end = first if self._ends is None else min(first, self._ends[number])
+                raise RecordsDeleted(self._topic, number, fetch_offset, end)
+            self.positions[number] = first
+            return FetchedBatches(number, first, b"", ())
+        if row.error_code:
+            raise broker_error(
+                row.error_code, None, f"{self._topic}-{number} at offset {fetch_offset}", "READ"
+            )
+        data = bytes(row.records or b"")
+        try:
+            self.positions[number] = max(fetch_offset, next_fetch_offset(data))
+        except WireError as error:
+            raise self._decode_error(number, error) from error
+        aborted = [(each.producer_id, each.first_offset) for each in row.aborted_transactions or ()]
+        return FetchedBatches(number, fetch_offset, data, aborted)
+
+    def _first_offset(self, number: int) -> int:
+        offsets = list_offsets(
+            self._cluster, current_metadata(self._cluster, [(self._topic, number)]), EARLIEST
+        )
+        return offsets.get((self._topic, number), -1)
+
+    def _visible_records(self, fetched: FetchedBatches) -> Iterator[FetchedRecord]:
+        """Yield the records in the requested range. The broker returns whole batches, which may extend beyond it."""
+        number, fetch_offset, data, aborted = fetched
+        end = None if self._ends is None else self._ends[number]
+        try:
+            for is_append_time, records in visible_batches(data, aborted, MAX_LIMIT):
+                for record in records:
+                    if record.offset >= fetch_offset and (end is None or record.offset < end):
+                        yield FetchedRecord(number, record, is_append_time)
+        except WireError as error:
+            raise self._decode_error(number, error) from error
+
+    def _decode_error(self, number: int, error: WireError) -> CommandError:
+        return CommandError(f"{self._topic}-{number}: cannot decode the records: {error}")
+
+
+def fetch(
+    cluster: Cluster,
+    topic: str,
+    leader: int,
+    positions: Mapping[int, int],
+    wait_ms: int,
+    committed_only: bool = False,
+    topic_id: bytes = NO_TOPIC_ID,
+) -> list[PartitionData]:
+    """Fetch partitions from their leader at the given offsets. An entry of the result may have an error code."""
+    rows = [
+        FetchPartition(partition=number, fetch_offset=offset, partition_max_bytes=PARTITION_MAX_BYTES)
+        for number, offset in positions.items()
+    ]
+    request = FetchRequest(
+        max_wait_ms=wait_ms,
+        min_bytes=1,
+        max_bytes=FETCH_MAX_BYTES,
+        isolation_level=int(committed_only),
+        topics=[FetchTopic(topic=topic, topic_id=topic_id, partitions=rows)],
+    )
+    response = cluster.send(request, leader, None if topic_id == NO_TOPIC_ID else TOPIC_ID_VERSIONS)
+    if response.error_code:  # The error applies to the whole request.
+        return [PartitionData(partition_index=number, error_code=response.error_code) for number in positions]
+    return [row for topic_row in response.responses for row in topic_row.partitions]

@@ -1,0 +1,260 @@
+"""A producer based on librdkafka that tracks every record, so that undelivered ones are reported and set the exit code.
+
+    with RecordSender(cluster, "orders") as sender:
+        sender.send(1, OutgoingRecord(b"42", b"a book"))
+
+The send buffer is bounded, so an input pipe blocks while the brokers are down. An invalid or oversized record does not
+block later ones. Any other error would affect all records, and ends the command.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from functools import partial
+from typing import NamedTuple
+
+from confluent_kafka import KafkaError, KafkaException, Producer
+
+from pykbroker.base.machine.clock import SystemClock
+from pykbroker.base.text.words import pluralize
+from pykbroker.tools.client.cluster import Cluster
+from pykbroker.tools.client.config_requests import TOPIC, describe_configs
+from pykbroker.tools.client.errors import CommandError, print_notice
+from pykbroker.tools.client.librdkafka import (
+    OutageNotifier,
+    convert_error,
+    create_client,
+    librdkafka_settings,
+    upgrade_hint,
+)
+
+DEFAULT_SETTINGS = {
+    "partitioner": "murmur2_random",  # Partition keys as Java's producer does.
+    "queue.buffering.max.kbytes": 64 * 1024,
+    # Brokers enforce the real limit. A record only has to fit in the buffer.
+    "message.max.bytes": 60 * 1024 * 1024,
+}
+BATCH_BYTES = 500_000
+# confluent-kafka continues a long `flush` after a fatal error, and a callback can then clear that exception.
+POLL_TIMEOUT_S = 0.1
+ABORT_FLUSH_TIMEOUT_MS = 5000  # for buffered records after Ctrl-C
+STALL_NOTICE_MS = 5000  # after which a notice says that the broker accepts no records
+MAX_REPORTED_FAILURES = 10
+ANY_PARTITION = -1
+SAME_BATCH_AS_INVALID = getattr(KafkaError, "_INVALID_DIFFERENT_RECORD", None)
+"""The error of a valid record that was rejected with its batch. Before 2.4, librdkafka reports INVALID_RECORD instead."""
+
+RECORD_ERRORS = (
+    KafkaError.MSG_SIZE_TOO_LARGE,
+    KafkaError.INVALID_MSG,
+    KafkaError.INVALID_MSG_SIZE,
+    KafkaError.INVALID_RECORD,
+    KafkaError.INVALID_TIMESTAMP,
+)
+"""Errors that concern one record, after which others can still succeed."""
+
+
+class OutgoingRecord(NamedTuple):
+    """A record to send. librdkafka requires header names to be valid Unicode, and truncates them at a zero byte."""
+
+    key: bytes | None
+    value: bytes | None
+    headers: Sequence[tuple[str, bytes | None]] = ()
+
+
+RecordFields = tuple[bytes | None, bytes | None, Sequence[tuple[str, bytes | None]]]
+"""An OutgoingRecord, or a plain tuple of its fields, which is cheaper to create."""
+SentRecord = tuple[int, RecordFields, int]
+"""A record with its number and its partition."""
+
+
+class RecordSender:
+    """A context manager that sends records, and waits on exit until each is acknowledged or has failed.
+
+    Attributes:
+        written: The number of acknowledged records.
+        rejected: The number of failed records.
+    """
+
+    def __init__(
+        self, cluster: Cluster, topic: str, overrides: Mapping[str, str] = {}, unit: str = "line"
+    ) -> None:
+        """`overrides` are producer settings under Kafka's names. `unit` is what messages call one input."""
+        self.written = self.rejected = 0
+        self._topic, self._unit = topic, unit
+        self._outage = OutageNotifier("Unsent records are kept until one is back.")
+        self._clock = SystemClock()
+        self._last_progress_ms = self._clock.monotonic_ms()  # when a record was last acknowledged
+        self._has_reported_stall = False
+        self._failure: CommandError | None = None
+        self._to_resend: deque[SentRecord] = deque()
+        configured = {**cluster.client.values, **overrides}
+        # Idempotence prevents duplicates after a disconnect, but requires acks=all and retries.
+        is_idempotent = configured.get("acks", "all") in ("all", "-1") and configured.get("retries") != "0"
+        defaults = {
+            **DEFAULT_SETTINGS,
+            "enable.idempotence": is_idempotent,
+            "batch.size": batch_bytes(cluster, topic),
+        }
+        settings = librdkafka_settings(cluster, defaults, overrides)
+        self._producer = create_client(Producer, settings | {"error_cb": self._outage.on_error})
+
+    def send(self, number: int, record: RecordFields, partition: int = ANY_PARTITION) -> None:
+        """Queue a record, blocking while the buffer is full. Raise CommandError if an earlier one failed fatally."""
+        key, value, headers = record
+        on_delivery = partial(self._on_delivery, (number, record, partition))
+        while True:
+            self._raise_if_failed()
+            try:
+                self._producer.produce(
+                    self._topic, value, key, partition, on_delivery, headers=list(headers) or None
+                )
+                return
+            except BufferError:
+                self._wait(self._producer.poll, POLL_TIMEOUT_S)
+                self._check_progress()
+            except KafkaException as error:
+                return self._on_failure(number, error.args[0])
+
+    def send_all(
+        self, first_number: int, records: Iterable[RecordFields], partition: int = ANY_PARTITION
+    ) -> None:
+        """Call `send` for consecutively numbered records, but faster for those without headers that are queued at once."""
+        self._raise_if_failed()
+        produce = self._producer.produce
+        topic = self._topic
+        on_delivery = self._on_delivery
+        for number, record in enumerate(records, first_number):
+            key, value, headers = record
+            if not headers:
+                try:
+                    produce(topic, value, key, partition, partial(on_delivery, (number, record, partition)))
+                    continue
+                except (BufferError, KafkaException):
+                    pass  # `send` waits, or reports the error.
+            self.send(number, record, partition)
+
+    def _on_delivery(self, sent: SentRecord, error: KafkaError | None, _message: object) -> None:
+        if error is None:
+            self.written += 1
+        elif error.code() == SAME_BATCH_AS_INVALID:
+            self._to_resend.append(sent)
+        else:
+            number, _, _ = sent
+            self._on_failure(number, error)
+
+    def poll(self) -> None:
+        """Handle delivery reports, and resend the valid records of rejected batches."""
+        self._wait(self._producer.poll, 0)
+        self._raise_if_failed()
+        while self._to_resend:
+            self.send(*self._to_resend.popleft())
+
+    def flush(self) -> None:
+        """Wait until every record is acknowledged or has failed."""
+        self._last_progress_ms = self._clock.monotonic_ms()
+        while self._wait(self._producer.flush, POLL_TIMEOUT_S) or self._to_resend:
+            self.poll()
+            self._check_progress()
+        self._raise_if_failed()
+
+    def _wait(self, method: Callable[[float], int], timeout_s: float) -> int:
+        """Call the producer's `poll` or `flush`, and remember a fatal error for `_raise_if_failed`."""
+        written = self.written
+        try:
+            result = method(timeout_s)
+        except (KafkaException, SystemError) as raised:
+            # If confluent-kafka runs a callback while its exception is pending, Python wraps that in a SystemError.
+            cause: BaseException | None = raised
+            while isinstance(cause, SystemError):
+                cause = cause.__cause__
+            if not isinstance(cause, KafkaException):
+                raise
+            self._failure = self._convert(cause.args[0], f"cannot write to {self._topic}")
+            return 0
+        if self.written > written:
+            self._last_progress_ms = self._clock.monotonic_ms()
+            self._outage.end()
+        return result
+
+    def _convert(self, error: KafkaError, subject: str) -> CommandError:
+        """Convert an error. InitProducerId reports a missing WRITE permission as CLUSTER_AUTHORIZATION_FAILED."""
+        if error.code() in (KafkaError.CLUSTER_AUTHORIZATION_FAILED, KafkaError.TOPIC_AUTHORIZATION_FAILED):
+            fix = f"`pykbroker acl allow USER write --topic {self._topic}` grants it"
+            return CommandError(
+                f"{subject}: the user needs the WRITE permission on the topic ({error.name()}); {fix}"
+            )
+        return convert_error(error, subject)
+
+    def _check_progress(self) -> None:
+        """Report a stall once. librdkafka retries silently if a disk is full or too few replicas are in sync."""
+        is_stalled = self._clock.monotonic_ms() - self._last_progress_ms > STALL_NOTICE_MS
+        if is_stalled and not self._has_reported_stall and not self._outage.is_down:
+            self._has_reported_stall = True
+            print_notice(
+                f"The broker is reachable but has accepted no record for {STALL_NOTICE_MS // 1000} s; retrying."
+                " Its log shows the cause, such as a full disk or too few in-sync replicas."
+            )
+
+    def _on_failure(self, number: int, error: KafkaError) -> None:
+        self.rejected += 1
+        failure = self._convert(error, f"{self._unit} {number} was not written")
+        if error.code() not in RECORD_ERRORS:
+            self._failure = self._failure or failure
+        elif self.rejected <= MAX_REPORTED_FAILURES:
+            print_notice(str(failure))
+            if (
+                self.rejected == 1
+                and SAME_BATCH_AS_INVALID is None
+                and error.code() == KafkaError.INVALID_RECORD
+            ):
+                print_notice(upgrade_hint("Resending the valid records of a rejected batch", (2, 4)))
+
+    def _raise_if_failed(self) -> None:
+        if self._failure is not None:
+            raise self._failure
+
+    def __enter__(self) -> RecordSender:
+        return self
+
+    def __exit__(self, _kind: object, error: BaseException | None, _trace: object) -> None:
+        """Raise CommandError if a record was not written."""
+        if error is None:
+            try:
+                self.flush()
+            except BaseException:
+                self._abort()
+                raise
+            if self.rejected:
+                raise CommandError(
+                    f"{pluralize(self.rejected, 'record')} not written, and {self.written} written"
+                )
+        else:
+            self._abort()
+
+    def _abort(self) -> None:
+        """Flush briefly and report how many records were written, so that the user can avoid writing them twice."""
+        deadline_ms = self._clock.monotonic_ms() + ABORT_FLUSH_TIMEOUT_MS
+        while (
+            self._failure is None
+            and self._wait(self._producer.flush, POLL_TIMEOUT_S)
+            and self._clock.monotonic_ms() < deadline_ms
+        ):
+            pass
+        lost = len(self._producer) + len(self._to_resend) + self.rejected
+        self._producer.purge()
+        if self.written or lost:
+            rest = f", and {lost} not written" if lost else ""
+            print_notice(f"Stopped: {pluralize(self.written, 'record')} written to {self._topic}{rest}")
+
+
+def batch_bytes(cluster: Cluster, topic: str) -> int:
+    """Return a batch size within the topic's max.message.bytes, because a broker rejects a batch as a whole."""
+    try:
+        max_bytes = next(
+            each.value for each in describe_configs(cluster, TOPIC, topic) if each.name == "max.message.bytes"
+        )
+    except (CommandError, StopIteration):  # A producer may lack the DescribeConfigs permission.
+        return BATCH_BYTES
+    return max(min(int(max_bytes or 0), BATCH_BYTES), 1)

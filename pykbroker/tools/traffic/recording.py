@@ -1,0 +1,108 @@
+"""The file format of a recording: one line of JSON per event, in order of time. docs/tools/tap.md describes the lines.
+
+Responses are matched to requests by correlation ID. Secrets are redacted (redaction.py). Responses are stored without
+their records, which would be most of the file and which a replay does not need.
+"""
+
+from __future__ import annotations
+
+import json
+from base64 import b64decode, b64encode
+from collections.abc import Iterator
+from typing import Any, BinaryIO, NamedTuple
+
+from pykbroker.tools.traffic.conversation import Exchange
+from pykbroker.tools.traffic.messages import locate_body, replace_body
+from pykbroker.tools.traffic.redaction import drop_records, redact
+from wire.api_keys import SASL_AUTHENTICATE, SASL_HANDSHAKE
+from wire.catalog import apis
+from wire.errors import WireError
+
+FORMAT_VERSION = 1
+FORMAT_KEY = "pykbroker_recording"
+MAX_MESSAGE_BYTES = 16 * 1024 * 1024
+MAX_LINE_BYTES = MAX_MESSAGE_BYTES // 3 * 4 + 1000
+SASL_APIS = (SASL_HANDSHAKE, SASL_AUTHENTICATE)
+OPENED, REQUEST, RESPONSE, CLOSED, LEFT_OUT = "opened", "request", "answer", "closed", "left_out"
+
+
+class InvalidRecordingError(ValueError):
+    """The file is not a recording, or is corrupt."""
+
+
+class Event(NamedTuple):
+    """One line of a recording.
+
+    Attributes:
+        ms: The time since the start of the recording.
+        kind: OPENED, REQUEST, RESPONSE, CLOSED or LEFT_OUT.
+        data: The message of a REQUEST or RESPONSE event.
+        broker: The address of an OPENED event.
+        began_ms: The start of the recording, since the epoch.
+    """
+
+    ms: float
+    connection: int
+    kind: str
+    data: bytes = b""
+    broker: str = ""
+    began_ms: int = 0
+
+
+def encode_header(began_ms: int) -> bytes:
+    return json.dumps({FORMAT_KEY: FORMAT_VERSION, "began_ms": began_ms}).encode() + b"\n"
+
+
+def encode_event(event: Event) -> bytes:
+    value: Any = True
+    if event.kind == OPENED:
+        value = event.broker
+    elif event.kind in (REQUEST, RESPONSE):
+        value = b64encode(event.data).decode()
+    return json.dumps({"ms": event.ms, "connection": event.connection, event.kind: value}).encode() + b"\n"
+
+
+def read_events(file: BinaryIO) -> Iterator[Event]:
+    """Yield the events of a recording, or raise `InvalidRecordingError`."""
+    try:
+        head = json.loads(file.readline(MAX_LINE_BYTES))
+        version, began_ms = head[FORMAT_KEY], int(head["began_ms"])
+    except (ValueError, KeyError, TypeError, RecursionError):
+        raise InvalidRecordingError("the file was not written by `pykbroker record`") from None
+    if version != FORMAT_VERSION:
+        raise InvalidRecordingError(
+            f"the file has format {version!r:.20}, but this pykbroker supports only format {FORMAT_VERSION}"
+        )
+    number = 1
+    while line := file.readline(MAX_LINE_BYTES):
+        number += 1
+        if not line.endswith(b"\n"):
+            return  # The recorder was killed, or the disk was full.
+        try:
+            yield parse_event(json.loads(line), began_ms)
+        except (ValueError, KeyError, TypeError, RecursionError):
+            raise InvalidRecordingError(f"line {number} is corrupt") from None
+
+
+def parse_event(row: dict[str, Any], began_ms: int) -> Event:
+    (kind,) = row.keys() & {OPENED, REQUEST, RESPONSE, CLOSED, LEFT_OUT}
+    data = b64decode(row[kind], validate=True) if kind in (REQUEST, RESPONSE) else b""
+    broker = str(row[kind]) if kind == OPENED else ""
+    return Event(float(row["ms"]), int(row["connection"]), kind, data, broker, began_ms)
+
+
+def message_to_record(exchange: Exchange, direction: int) -> bytes | None:
+    """Return the request (0) or the response (1) as it is stored, or None if it must be omitted."""
+    key, copy = exchange.key, (exchange.request, exchange.response)[direction]
+    if copy is None or not copy.is_complete or (copy.record_bytes and not direction):
+        return None
+    if key in SASL_APIS or key not in apis():
+        return None
+    try:
+        start, version = locate_body(key, direction, exchange.version, copy.data)
+        body, _ = apis()[key][direction].parse(version, copy.data, start)
+        if redact(key, body) | drop_records(body):
+            return b"".join(replace_body(key, direction, exchange.version, copy.data, body))
+    except WireError:
+        return None
+    return copy.data
