@@ -108,7 +108,7 @@ def dev(
     program_log.configure(log_level)
     sets = with_emulation(sets, emulate, races)
     if compose_files:
-        from pykbroker.run import command as running  # noqa: PLC0415
+        from pykbroker.testing.run import command as running  # noqa: PLC0415
 
         compose_plan = running.RunPlan(
             command=(),

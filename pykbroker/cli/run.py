@@ -1,4 +1,4 @@
-"""`pykbroker run`: the command-line options. pykbroker/run/command.py does the work."""
+"""`pykbroker run`: the command-line options. pykbroker/testing/run/command.py does the work."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ from pykbroker.cli.server_options import (
     reject_with_compose,
     with_emulation,
 )
-from pykbroker.run import command as running
+from pykbroker.testing.run import command as running
 
 PORT = integer_range(0, 65535)
 

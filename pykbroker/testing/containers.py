@@ -17,12 +17,12 @@ from collections.abc import Mapping, Sequence
 from typing import Any, Self
 
 from pykbroker.base.text.variables import read_env_file
-from pykbroker.containers.planning.plan import Plan
-from pykbroker.containers.service import Service
 from pykbroker.testing.broker import Broker
+from pykbroker.testing.docker.containers.planning.plan import Plan
+from pykbroker.testing.docker.containers.service import Service
+from pykbroker.testing.docker.stack.running import Stack
+from pykbroker.testing.docker.stack.setup import run_setup
 from pykbroker.testing.patches import suspend_patches
-from pykbroker.testing.stack.running import Stack
-from pykbroker.testing.stack.setup import run_setup
 
 Path = str | os.PathLike[str]
 

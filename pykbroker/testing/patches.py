@@ -49,6 +49,13 @@ PRELOADED = (
     "pykbroker.tools.client",
     "pykbroker.tools.registry",
 )
+ONLY_FOR_COMMANDS = (
+    "pykbroker.testing.docker.compose.",
+    "pykbroker.testing.docker.engine.",
+    "pykbroker.testing.docker.forwarding.",
+    "pykbroker.testing.run.",
+)
+"""The parts of `PRELOADED` that never run in the process of a test."""
 GREEN_LIBRARIES = ("gevent", "eventlet")
 
 
@@ -125,7 +132,8 @@ def _hide_from_pyfakefs(patcher_class: Any) -> None:
         import_module("crc32c")  # It reads its version from a file.
         for name in PRELOADED:
             for module_info in walk_packages(import_module(name).__path__, f"{name}.", lambda _: None):
-                if not module_info.name.endswith("__main__"):
+                is_program = module_info.name.endswith("__main__")
+                if not is_program and not module_info.name.startswith(ONLY_FOR_COMMANDS):
                     with suppress(ImportError):  # It needs an extra that is not installed.
                         import_module(module_info.name)
     own = {module for name, module in [*sys.modules.items()] if name.partition(".")[0] in OWN_PACKAGES}

@@ -6,9 +6,9 @@ import re
 
 import pytest
 
-from pykbroker.containers.images.families import FAMILIES
-from pykbroker.containers.planning.plan import Plan
 from pykbroker.errors import StartError
+from pykbroker.testing.docker.containers.images.families import FAMILIES
+from pykbroker.testing.docker.containers.planning.plan import Plan
 from tests.support.paths import ROOT
 from tests.support.run.compose import Load, running
 

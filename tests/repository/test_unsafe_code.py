@@ -14,7 +14,7 @@ SECRET = re.compile(
 
 CODE = frozenset({"eval", "exec", "compile", "__import__", "import_module"})
 DATA_THAT_IS_CODE = frozenset({"pickle", "marshal", "shelve", "jsonpickle", "yaml"})
-YAML_PARSER = "pykbroker/containers/yaml_tree.py"
+YAML_PARSER = "pykbroker/testing/docker/containers/yaml_tree.py"
 YAML_WITHOUT_CONSTRUCTORS = {  # these parse text into events, and create no other objects
     *("parse", "BaseLoader", "CBaseLoader", "YAMLError", "MarkedYAMLError"),
     *("AliasEvent", "CollectionEndEvent", "DocumentStartEvent", "MappingStartEvent", "ScalarEvent"),

@@ -18,9 +18,9 @@ import pytest
 from pykbroker.cli import main
 from pykbroker.config.broker import BrokerConfig
 from pykbroker.config.listeners import broker_listeners
-from pykbroker.containers.spec import spec_of_options
+from pykbroker.testing.docker.containers.spec import spec_of_options
+from pykbroker.testing.docker.stack.running import Stack
 from pykbroker.testing.simulated.disk import Inode
-from pykbroker.testing.stack.running import Stack
 from pykbroker_conformance.harness.process import free_port
 from tests.support.processes.process import PYKBROKER
 

@@ -8,9 +8,9 @@ from pathlib import Path
 import pytest
 import trustme
 
-from pykbroker.containers.planning.omissions import describe_omissions
 from pykbroker.errors import StartError
-from pykbroker.testing.stack.running import Stack
+from pykbroker.testing.docker.containers.planning.omissions import describe_omissions
+from pykbroker.testing.docker.stack.running import Stack
 from pykbroker.tools.client.cluster import Cluster
 from pykbroker_conformance.harness.process import free_port
 from tests.support.run.compose import Load, advertised, plan_of, running

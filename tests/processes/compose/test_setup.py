@@ -11,11 +11,11 @@ import pytest
 import trustme
 from confluent_kafka.admin import AdminClient, ConfigResource
 
-from pykbroker.containers.planning.plan import Plan
-from pykbroker.containers.spec import spec_of_options
 from pykbroker.errors import StartError
-from pykbroker.testing.stack.running import Stack
-from pykbroker.testing.stack.setup import WAY_OUT, run_setup
+from pykbroker.testing.docker.containers.planning.plan import Plan
+from pykbroker.testing.docker.containers.spec import spec_of_options
+from pykbroker.testing.docker.stack.running import Stack
+from pykbroker.testing.docker.stack.setup import WAY_OUT, run_setup
 from tests.support.paths import ROOT
 from tests.support.run.compose import Load
 from tests.support.waiting import DEADLINE_S

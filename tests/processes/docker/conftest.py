@@ -3,7 +3,7 @@ from collections.abc import Iterator
 import pytest
 from docker import DockerClient
 
-from pykbroker.run.docker.session import Session, serve_docker
+from pykbroker.testing.docker.engine.session import Session, serve_docker
 from tests.support.run.client_programs import certificates
 
 __all__ = ["certificates"]

@@ -5,7 +5,7 @@ import json
 
 import pytest
 
-from pykbroker.run.docker.session import Session
+from pykbroker.testing.docker.engine.session import Session
 from tests.processes.docker.api_sequences import Engine, Generator
 from tests.processes.docker.docker_answers import RECORDING, SEEDS, observations
 

@@ -16,9 +16,9 @@ from docker import DockerClient
 from docker.errors import APIError, ContainerError, NotFound
 
 from pykbroker.assembly.broker import Broker as Server
-from pykbroker.run.docker import service_process
-from pykbroker.run.docker.container import Container
-from pykbroker.run.docker.session import Session
+from pykbroker.testing.docker.engine import service_process
+from pykbroker.testing.docker.engine.container import Container
+from pykbroker.testing.docker.engine.session import Session
 from tests.support.run.containers import (
     APACHE,
     API_VERSIONS,

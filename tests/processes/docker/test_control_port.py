@@ -4,8 +4,8 @@ import pytest
 import requests
 from docker import DockerClient
 
-from pykbroker.run.docker.brokers import open_control
-from pykbroker.run.docker.session import Session
+from pykbroker.testing.docker.engine.brokers import open_control
+from pykbroker.testing.docker.engine.session import Session
 from tests.support.run.containers import API_VERSIONS, broker_of, connect, host_port, start, state
 
 

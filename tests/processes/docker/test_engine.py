@@ -15,9 +15,9 @@ from docker import DockerClient
 from docker.errors import APIError
 
 from pykbroker.cli import run as run_command
-from pykbroker.run.docker import uploads
-from pykbroker.run.docker.images import Images, Kind
-from pykbroker.run.docker.session import Session
+from pykbroker.testing.docker.engine import uploads
+from pykbroker.testing.docker.engine.images import Images, Kind
+from pykbroker.testing.docker.engine.session import Session
 from tests.support.processes.process import PYKBROKER
 from tests.support.run.containers import APACHE, WAITING, archive, start, state
 from tests.support.waiting import eventually

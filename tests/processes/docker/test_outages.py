@@ -7,7 +7,7 @@ from docker import DockerClient
 from docker.errors import APIError
 from docker.models.containers import Container
 
-from pykbroker.run.docker.session import Session
+from pykbroker.testing.docker.engine.session import Session
 from tests.support.run.containers import (
     APACHE,
     API_VERSIONS,

@@ -10,10 +10,10 @@ from threading import Event
 
 import pytest
 
-from pykbroker.containers.programs import Endpoint, execute
-from pykbroker.containers.service import Service
-from pykbroker.containers.spec import spec_of_options
-from pykbroker.testing.stack.running import Stack
+from pykbroker.testing.docker.containers.programs import Endpoint, execute
+from pykbroker.testing.docker.containers.service import Service
+from pykbroker.testing.docker.containers.spec import spec_of_options
+from pykbroker.testing.docker.stack.running import Stack
 
 Run = Callable[..., tuple[int, str, str]]
 SERVER = "--bootstrap-server localhost:9093"

@@ -9,10 +9,10 @@ import pytest
 from docker import DockerClient
 from docker.errors import APIError
 
-from pykbroker.run.docker.server import Request
-from pykbroker.run.docker.session import Session
-from pykbroker.run.forwarding.ownership import IMAGE_LABEL
-from pykbroker.run.forwarding.upstream import Upstream
+from pykbroker.testing.docker.engine.server import Request
+from pykbroker.testing.docker.engine.session import Session
+from pykbroker.testing.docker.forwarding.ownership import IMAGE_LABEL
+from pykbroker.testing.docker.forwarding.upstream import Upstream
 from tests.support.run.containers import connect, host_port, start
 from tests.support.run.forwarding import Run, forwarding_process, forwarding_to, names, replace_route
 from tests.support.run.podman import imitate_podman

@@ -8,8 +8,8 @@ import pytest
 from docker import DockerClient
 
 from pykbroker.errors import StartError
-from pykbroker.run.docker.session import Session
-from pykbroker.run.forwarding.discovery import DEFAULT_ENDPOINT, check_engine, find_endpoint
+from pykbroker.testing.docker.engine.session import Session
+from pykbroker.testing.docker.forwarding.discovery import DEFAULT_ENDPOINT, check_engine, find_endpoint
 from tests.support.run.forwarding import replace_route
 
 

@@ -11,8 +11,8 @@ from pathlib import Path
 import pytest
 from docker import DockerClient
 
-from pykbroker.run.docker.server import Request
-from pykbroker.run.docker.session import Session
+from pykbroker.testing.docker.engine.server import Request
+from pykbroker.testing.docker.engine.session import Session
 from tests.support.run.containers import API_VERSIONS, connect, host_port, start
 from tests.support.run.forwarding import forwarding_process, replace_route
 

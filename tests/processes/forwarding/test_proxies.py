@@ -14,14 +14,19 @@ from docker import DockerClient
 from docker.models.containers import Container
 
 from pykbroker.base.web.web_server import HttpError
-from pykbroker.run.docker.config import Attachment
-from pykbroker.run.docker.server import Request
-from pykbroker.run.docker.session import Session
-from pykbroker.run.forwarding import tunnel
-from pykbroker.run.forwarding.proxies import Proxies
-from pykbroker.run.forwarding.proxy import ProxyStream, proxy_container
-from pykbroker.run.forwarding.proxy_image import PUBLIC_IMAGE, ProxyImage, pack_python, provide_image
-from pykbroker.run.forwarding.upstream import Upstream
+from pykbroker.testing.docker.engine.config import Attachment
+from pykbroker.testing.docker.engine.server import Request
+from pykbroker.testing.docker.engine.session import Session
+from pykbroker.testing.docker.forwarding import tunnel
+from pykbroker.testing.docker.forwarding.proxies import Proxies
+from pykbroker.testing.docker.forwarding.proxy import ProxyStream, proxy_container
+from pykbroker.testing.docker.forwarding.proxy_image import (
+    PUBLIC_IMAGE,
+    ProxyImage,
+    pack_python,
+    provide_image,
+)
+from pykbroker.testing.docker.forwarding.upstream import Upstream
 from tests.support.run.containers import APACHE, CONFLUENT, host_port, start
 from tests.support.run.forwarding import Run, replace_route
 from tests.support.seeds import seeded_random

@@ -5,9 +5,9 @@ from types import SimpleNamespace
 
 import pytest
 
-from pykbroker.run.docker.server import Request
-from pykbroker.run.docker.session import Session
-from pykbroker.run.forwarding import routes
+from pykbroker.testing.docker.engine.server import Request
+from pykbroker.testing.docker.engine.session import Session
+from pykbroker.testing.docker.forwarding import routes
 from tests.support.run.containers import APACHE
 from tests.support.run.forwarding import Run
 from tests.support.run.route_table import Route, documented_routes, send

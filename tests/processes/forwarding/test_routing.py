@@ -11,8 +11,8 @@ import pytest
 from docker import DockerClient
 from docker.errors import APIError
 
-from pykbroker.run.docker.server import Request
-from pykbroker.run.docker.session import Session
+from pykbroker.testing.docker.engine.server import Request
+from pykbroker.testing.docker.engine.session import Session
 from tests.support.run.containers import APACHE, API_VERSIONS, archive, connect, host_port, start
 from tests.support.run.forwarding import REAL, Run, forwarding_to, names, replace_route
 from tests.support.waiting import DEADLINE_S

@@ -8,10 +8,10 @@ import pytest
 from docker import DockerClient
 from docker.errors import APIError
 
-from pykbroker.run.docker.server import Request
-from pykbroker.run.docker.session import Session
-from pykbroker.run.forwarding import upstream as upstream_module
-from pykbroker.run.forwarding.ownership import PROXY_LABEL
+from pykbroker.testing.docker.engine.server import Request
+from pykbroker.testing.docker.engine.session import Session
+from pykbroker.testing.docker.forwarding import upstream as upstream_module
+from pykbroker.testing.docker.forwarding.ownership import PROXY_LABEL
 from tests.support.run.containers import APACHE
 from tests.support.run.forwarding import Run, client_of, forwarding_to, replace_route
 from tests.support.run.route_table import send

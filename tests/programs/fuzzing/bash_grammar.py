@@ -15,7 +15,7 @@ from random import Random
 from string import ascii_letters
 from tempfile import TemporaryDirectory
 
-from pykbroker.containers.shell.system import Abort
+from pykbroker.testing.docker.containers.shell.system import Abort
 from tests.support.run.stub_system import interpreted
 
 PRELUDE = """A='a b' B=k=v:2 E= N=2; L=(x 'y z' ''); mkdir d; printf 'b 2\\na:1\\n\\nlast' > f; echo 1 > d/g

@@ -9,11 +9,11 @@ from textwrap import dedent
 
 import pytest
 
-from pykbroker.containers.planning.plan import Plan
-from pykbroker.containers.service import Service
-from pykbroker.run.compose.document import load_project
-from pykbroker.run.compose.service import services_of
-from pykbroker.testing.stack.running import Stack
+from pykbroker.testing.docker.compose.document import load_project
+from pykbroker.testing.docker.compose.service import services_of
+from pykbroker.testing.docker.containers.planning.plan import Plan
+from pykbroker.testing.docker.containers.service import Service
+from pykbroker.testing.docker.stack.running import Stack
 from pykbroker.tools.client.cluster import Cluster
 from pykbroker.tools.client.settings import ClientSettings
 from wire.messages.metadata import MetadataRequest

@@ -8,8 +8,8 @@ from typing import Any
 from docker import DockerClient
 from docker.models.containers import Container
 
-from pykbroker.run.docker.session import Session
-from pykbroker.testing.stack.broker import StackBroker
+from pykbroker.testing.docker.engine.session import Session
+from pykbroker.testing.docker.stack.broker import StackBroker
 from tests.support.waiting import eventually
 
 APACHE, CONFLUENT, REDPANDA = "apache/kafka:3.9.1", "confluentinc/cp-kafka:7.6.0", "redpandadata/redpanda"

@@ -7,11 +7,11 @@ from typing import NamedTuple
 
 from docker import DockerClient
 
-from pykbroker.run.docker.server import Request
-from pykbroker.run.docker.session import Session, serve_docker
-from pykbroker.run.forwarding.discovery import check_engine
-from pykbroker.run.forwarding.forwarder import Forwarder
-from pykbroker.run.forwarding.routes import forwarding
+from pykbroker.testing.docker.engine.server import Request
+from pykbroker.testing.docker.engine.session import Session, serve_docker
+from pykbroker.testing.docker.forwarding.discovery import check_engine
+from pykbroker.testing.docker.forwarding.forwarder import Forwarder
+from pykbroker.testing.docker.forwarding.routes import forwarding
 from tests.support.processes.process import PYKBROKER
 
 REAL = "corp/application"

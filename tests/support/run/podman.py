@@ -1,9 +1,9 @@
 """Give a second pykbroker the behaviors of Podman that could make a cleanup remove too much, or fail."""
 
 from pykbroker.base.web.web_server import HttpError
-from pykbroker.run.docker.filters import parse_filters
-from pykbroker.run.docker.server import Request
-from pykbroker.run.docker.session import Session
+from pykbroker.testing.docker.engine.filters import parse_filters
+from pykbroker.testing.docker.engine.server import Request
+from pykbroker.testing.docker.engine.session import Session
 
 
 def imitate_podman(session: Session) -> None:

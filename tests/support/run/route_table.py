@@ -6,7 +6,7 @@ from contextlib import closing
 from http.client import HTTPConnection, HTTPResponse
 from typing import NamedTuple
 
-from pykbroker.run.forwarding.upstream import Upstream
+from pykbroker.testing.docker.forwarding.upstream import Upstream
 from tests.support.paths import ROOT
 
 

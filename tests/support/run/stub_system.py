@@ -5,11 +5,11 @@ from __future__ import annotations
 from io import StringIO
 from typing import NamedTuple
 
-from pykbroker.containers.files import ContainerFiles
-from pykbroker.containers.images.paths import image_paths
-from pykbroker.containers.programs.script_files import ScriptFiles
-from pykbroker.containers.shell.interpreter import Shell
-from pykbroker.containers.shell.system import (
+from pykbroker.testing.docker.containers.files import ContainerFiles
+from pykbroker.testing.docker.containers.images.paths import image_paths
+from pykbroker.testing.docker.containers.programs.script_files import ScriptFiles
+from pykbroker.testing.docker.containers.shell.interpreter import Shell
+from pykbroker.testing.docker.containers.shell.system import (
     Abort,
     Buffer,
     Call,
@@ -19,7 +19,7 @@ from pykbroker.containers.shell.system import (
     Unsupported,
     discard,
 )
-from pykbroker.containers.shell.utilities import UTILITIES
+from pykbroker.testing.docker.containers.shell.utilities import UTILITIES
 
 STUB = """#!/bin/sh
 name=${0##*/}

@@ -40,9 +40,7 @@ def test_settings_are_resolved_as_by_serve(settings, monkeypatch):
 
 @pytest.mark.slower
 def test_each_setting_that_only_serve_reads_has_a_reason():
-    of_serve = re.compile(
-        r"cli/|run/|containers/|testing/|config/(tables/|paths|kraft_quorum|image_var|environ)"
-    )
+    of_serve = re.compile(r"cli/|testing/|config/(tables/|paths|kraft_quorum|image_var|environ)")
     package = Path(ROOT, "pykbroker")
     literals = {True: set(), False: set()}
     for file in package.rglob("*.py"):

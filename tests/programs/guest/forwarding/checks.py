@@ -17,9 +17,9 @@ import pytest
 from docker import DockerClient
 from docker.errors import APIError
 
-from pykbroker.run.docker.session import Session, serve_docker
-from pykbroker.run.forwarding.discovery import check_engine
-from pykbroker.run.forwarding.routes import forwarding
+from pykbroker.testing.docker.engine.session import Session, serve_docker
+from pykbroker.testing.docker.forwarding.discovery import check_engine
+from pykbroker.testing.docker.forwarding.routes import forwarding
 from tests.support.processes.process import PYKBROKER
 from tests.support.run.client_programs import run
 from tests.support.run.containers import APACHE
