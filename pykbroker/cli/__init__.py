@@ -1,5 +1,4 @@
-"""The `pykbroker` command line: commands that run brokers (`serve`, `cluster`, `dev`) and client commands (`topic`,
-`group`).
+"""The `pykbroker` command line. commands.py lists the commands, whose modules are in one folder per subject.
 
 Exit codes: 0 for success, 1 if a broker rejected the request, 2 for a usage error, 64 to 78 (sysexits) if startup
 failed or no broker responded, and 130 for Ctrl-C. The reason is one line on standard error, taken from a StartError.
@@ -33,8 +32,8 @@ import click  # noqa: E402
 
 from pykbroker.base.program_log import prepare_standard_streams, print_line  # noqa: E402
 from pykbroker.cli.commands import commands  # noqa: E402
-from pykbroker.cli.container import container_arguments  # noqa: E402
-from pykbroker.cli.exit_codes import INTERRUPTED, run_reporting_errors  # noqa: E402
+from pykbroker.cli.common.exit_codes import INTERRUPTED, run_reporting_errors  # noqa: E402
+from pykbroker.cli.servers.container import container_arguments  # noqa: E402
 
 if on_interrupt is signal.default_int_handler:
     with suppress(ValueError):

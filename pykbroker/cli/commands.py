@@ -6,22 +6,35 @@ import os
 
 import click
 
-from pykbroker.cli.command_tree import command_group
+from pykbroker.cli.common.command_tree import command_group
 
-COMMANDS = """
-    acl backup compile config conformance console consume copy-metadata dev export fault group lag manual produce reassign
-    record recover registry replay restore run serve settings tap tls topic transactions user verify-logs version zookeeper
-"""
+COMMANDS = {
+    "admin": ("acl", "config", "console", "group", "lag", "topic", "transactions", "user"),
+    "backups": ("backup", "restore"),
+    "cluster": ("cluster",),
+    "conformance_suite": ("conformance",),
+    "installation": ("compile", "manual", "version"),
+    "reassigning": ("reassign",),
+    "records": ("consume", "export", "import", "produce"),
+    "servers": ("registry", "serve", "settings", "tls", "zookeeper"),
+    "storage": ("copy-metadata", "recover", "verify-logs"),
+    "testing": ("dev", "fault", "run"),
+    "traffic": ("record", "replay", "tap"),
+}
+"""The commands, by the folder that has their modules."""
 KAFKA_SCRIPTS = [
     file.removesuffix(".py").replace("_", "-")
     for file in os.listdir(os.path.join(os.path.dirname(__file__), "kafka_scripts"))
     if file.startswith("kafka_")
 ]
 """The replacements for Kafka's scripts. Each has its own module."""
-MODULES = {name: f"pykbroker.cli.{name.replace('-', '_')}" for name in COMMANDS.split()}
+MODULES = {
+    name: f"pykbroker.cli.{folder}.{name.replace('-', '_')}"
+    for folder, names in COMMANDS.items()
+    for name in names
+}
 MODULES |= {name: f"pykbroker.cli.kafka_scripts.{name.replace('-', '_')}" for name in KAFKA_SCRIPTS}
-MODULES["cluster"] = "pykbroker.cli.cluster.cluster"
-MODULES["import"] = "pykbroker.cli.import_records"  # `import` is a Python keyword.
+MODULES["import"] = "pykbroker.cli.records.import_records"  # `import` is a Python keyword.
 ALIASES = {
     "acls": "acl",
     "configs": "config",

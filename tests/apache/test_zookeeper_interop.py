@@ -15,7 +15,7 @@ import trio
 
 from pykbroker.base.machine.files import DiskFiles
 from pykbroker.base.machine.world import real_world
-from pykbroker.cli.copy_metadata import copy
+from pykbroker.cli.storage.copy_metadata import copy
 from pykbroker.config.broker import BrokerConfig
 from pykbroker_conformance.harness.fetched import Unavailable
 from pykbroker_conformance.reference.kafka import ApacheKafkaWithZooKeeper, ZooKeeperServer

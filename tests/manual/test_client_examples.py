@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import sys
 
-from pykbroker.cli.manual import find_page
+from pykbroker.cli.installation.manual import find_page
 from tests.support.processes.doc_examples import blocks, check_output, commands_in
 from tests.support.processes.process import PYKBROKER, ServerProcess
 

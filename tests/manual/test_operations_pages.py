@@ -8,7 +8,7 @@ import click
 import pytest
 
 from pykbroker.cli.commands import commands
-from pykbroker.cli.manual import find_page
+from pykbroker.cli.installation.manual import find_page
 
 PAGES = [
     "cluster",

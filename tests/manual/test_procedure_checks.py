@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from pykbroker.cli.manual import find_page
+from pykbroker.cli.installation.manual import find_page
 from tests.support.processes.procedures import matches, section, steps_of
 
 FAILING = "".join(f"{name}() {{ return 1; }}\n" for name in ("pykbroker", "curl", "runuser", "tar"))

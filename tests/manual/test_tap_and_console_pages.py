@@ -10,7 +10,7 @@ import click
 import pytest
 
 from pykbroker.cli.commands import commands
-from pykbroker.cli.manual import find_page
+from pykbroker.cli.installation.manual import find_page
 from pykbroker.tools.traffic.recording import encode_event, encode_header, read_events
 from tests.support.paths import ROOT
 

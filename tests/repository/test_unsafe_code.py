@@ -21,7 +21,7 @@ YAML_WITHOUT_CONSTRUCTORS = {  # these parse text into events, and create no oth
 }
 OWN_CODE = {  # the files that execute generated code, and its origin
     "pykbroker/api/served_versions.py": "a module of its own table",
-    "pykbroker/cli/command_tree.py": "a module of its own table",
+    "pykbroker/cli/common/command_tree.py": "a module of its own table",
     "pykbroker/assembly/late_imports.py": "a name in the text of this program",
     "pykbroker/testing/unpatched.py": "modules of the standard library, by names in its text",
     "pykbroker/testing/clock.py": "a name in the text of this program",

@@ -1,5 +1,6 @@
-"""The work of `pykbroker backup` and `pykbroker restore`, which are ordinary clients of any Kafka cluster.
+"""`pykbroker backup` and `pykbroker restore`, which are ordinary clients of any Kafka cluster.
 
+backup, restore  the two commands
 manifest         what a backup contains, and its file format
 folder           the backup's directory: the lock, the commit of a run, and the segment files
 source           reads the groups' offsets, the settings, the ACLs and the quotas of a cluster

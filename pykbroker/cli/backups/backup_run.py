@@ -43,7 +43,7 @@ from pykbroker.cli.backups.source import (
     unreachable_leaders,
 )
 from pykbroker.cli.backups.topic_copy import HistoryBroken, TopicCopy, check_continuity
-from pykbroker.cli.progress import Progress
+from pykbroker.cli.common.progress import Progress
 from pykbroker.tools.client import TopicPartition
 from pykbroker.tools.client.cluster import Cluster
 from pykbroker.tools.client.errors import BrokerUnavailable, CommandError, broker_error

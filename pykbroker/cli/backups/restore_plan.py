@@ -18,7 +18,7 @@ from pykbroker.cli.backups.folder import BackupFolder
 from pykbroker.cli.backups.manifest import Generation, SavedOffset
 from pykbroker.cli.backups.saved_records import OffsetMap, SavedRecords
 from pykbroker.cli.backups.source import GROUPS, TopicConfig, read_configs
-from pykbroker.cli.progress import Progress
+from pykbroker.cli.common.progress import Progress
 from pykbroker.tools.client.cluster import Cluster
 from pykbroker.tools.client.config_requests import TOPIC, alter_configs
 from pykbroker.tools.client.errors import CommandError, require_success

@@ -23,7 +23,7 @@ from pykbroker.cli.backups.restore_plan import (
 from pykbroker.cli.backups.saved_records import merge_small
 from pykbroker.cli.backups.schemas import missing_schema_records
 from pykbroker.cli.backups.source import ACLS, GROUPS, read_acls
-from pykbroker.cli.progress import Progress
+from pykbroker.cli.common.progress import Progress
 from pykbroker.core.security.operations import AclOperation
 from pykbroker.tools.client.acl_requests import Acl, create_acls
 from pykbroker.tools.client.cluster import Cluster, attempts

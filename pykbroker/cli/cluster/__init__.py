@@ -1,0 +1,1 @@
+"""`pykbroker cluster`, which runs several brokers on this machine as child processes."""

@@ -8,9 +8,9 @@ from pykbroker.base import program_log
 from pykbroker.base.program_log import LEVELS
 from pykbroker.cli.cluster.member import ClusterPlan
 from pykbroker.cli.cluster.supervisor import run
-from pykbroker.cli.command_tree import command
-from pykbroker.cli.options import argument, flag, option
-from pykbroker.cli.server_options import EMULATE, RACES, SERVE_HELP, with_emulation
+from pykbroker.cli.common.command_tree import command
+from pykbroker.cli.common.options import argument, flag, option
+from pykbroker.cli.common.server_options import EMULATE, RACES, SERVE_HELP, with_emulation
 
 DEFAULT_LISTEN = "127.0.0.1:9092"
 

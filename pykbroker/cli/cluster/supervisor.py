@@ -37,7 +37,6 @@ from pykbroker.cli.cluster.kill_one import kill_on_demand
 from pykbroker.cli.cluster.member import ClusterPlan, ClusterProcess, LineReader
 from pykbroker.cli.cluster.metadata_server import MetadataServer, open_server, secured_server
 from pykbroker.cli.cluster.view import POLL_INTERVAL_S, ClusterView
-from pykbroker.cli.registry_process import arguments_for
 from pykbroker.config.authorizer import authorizer_settings
 from pykbroker.config.data_directory import ignored_by_git, reject_broker_directory
 from pykbroker.config.listeners import broker_listeners
@@ -46,6 +45,7 @@ from pykbroker.config.metadata_exposure import EXPOSED, is_security_configured
 from pykbroker.errors import ExitCode, StartError
 from pykbroker.log.directories.log_dir import read_meta_properties
 from pykbroker.server.net.binding import bind_option
+from pykbroker.tools.registry.registry_process import arguments_for
 from pykbroker.tools.registry.settings import read_settings
 
 logger = get_logger(__name__)

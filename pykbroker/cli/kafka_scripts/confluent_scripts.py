@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from copy import copy
 
-from pykbroker.cli.command_tree import Command
+from pykbroker.cli.common.command_tree import Command
 from pykbroker.cli.kafka_scripts.kafka_console_consumer import kafka_console_consumer
 from pykbroker.cli.kafka_scripts.kafka_console_producer import kafka_console_producer
 

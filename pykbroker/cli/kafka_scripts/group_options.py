@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Container, Mapping, Sequence
 from typing import Any, NamedTuple
 
-from pykbroker.cli.options import Options, flag, option
+from pykbroker.cli.common.options import Options, flag, option
 
 Columns = Mapping[str, Callable[[Any, Any], object]]
 """For each column heading, a function that computes a cell from the group and a partition or member."""

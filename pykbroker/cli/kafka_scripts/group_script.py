@@ -6,7 +6,8 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
 from pykbroker.base.text.terminal import escape_line
-from pykbroker.cli.client_options import Cluster
+from pykbroker.cli.common.client_options import Cluster
+from pykbroker.cli.common.tables import print_lines
 from pykbroker.cli.kafka_scripts.group_options import Columns, GroupKind, GroupOptions, TopicGroupOptions
 from pykbroker.cli.kafka_scripts.java_errors import java_error
 from pykbroker.cli.kafka_scripts.reset_offsets import check_reset, reset_offsets
@@ -16,7 +17,6 @@ from pykbroker.cli.kafka_scripts.script import (
     print_failure,
     print_rows,
 )
-from pykbroker.cli.tables import print_lines
 from pykbroker.errors import ApiError
 from pykbroker.tools.client import TopicPartition
 from pykbroker.tools.client.errors import CommandError, print_notice

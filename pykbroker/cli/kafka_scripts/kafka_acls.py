@@ -6,10 +6,10 @@ from itertools import groupby
 
 import click
 
-from pykbroker.cli.client_options import Cluster, connection_options
+from pykbroker.cli.common.client_options import Cluster, connection_options
+from pykbroker.cli.common.options import Options, flag, option, options
+from pykbroker.cli.common.tables import print_lines
 from pykbroker.cli.kafka_scripts.script import ignored_options, parse_principal, script
-from pykbroker.cli.options import Options, flag, option, options
-from pykbroker.cli.tables import print_lines
 from pykbroker.core.security.acls import (
     ALL,
     ALLOW,

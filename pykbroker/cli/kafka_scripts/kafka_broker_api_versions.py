@@ -2,9 +2,9 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from pykbroker.cli.client_options import CLUSTER, Cluster
+from pykbroker.cli.common.client_options import CLUSTER, Cluster
+from pykbroker.cli.common.tables import print_lines
 from pykbroker.cli.kafka_scripts.script import java_text, script
-from pykbroker.cli.tables import print_lines
 from pykbroker.tools.client.errors import require_success
 from wire.catalog import apis
 from wire.messages.api_versions import ApiVersionsRequest

@@ -2,10 +2,10 @@ from __future__ import annotations
 
 from pykbroker.base.machine.clock import SystemClock, random_uuid
 from pykbroker.base.uuids import format_uuid
-from pykbroker.cli.client_options import CLUSTER, Cluster
+from pykbroker.cli.common.client_options import CLUSTER, Cluster
+from pykbroker.cli.common.options import flag, option
+from pykbroker.cli.common.tables import print_lines
 from pykbroker.cli.kafka_scripts.script import java_text, print_failure, script
-from pykbroker.cli.options import flag, option
-from pykbroker.cli.tables import print_lines
 from pykbroker.tools.client.config_requests import (
     CLIENT_METRICS,
     alter_configs,

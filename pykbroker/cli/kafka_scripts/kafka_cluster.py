@@ -1,10 +1,10 @@
 from __future__ import annotations
 
-from pykbroker.cli.client_options import Cluster, connection_options
+from pykbroker.cli.common.client_options import Cluster, connection_options
+from pykbroker.cli.common.options import argument, flag, option
+from pykbroker.cli.common.tables import print_lines
 from pykbroker.cli.kafka_scripts.kafka_broker_api_versions import print_api_versions
 from pykbroker.cli.kafka_scripts.script import java_text, reject_unsupported, script
-from pykbroker.cli.options import argument, flag, option
-from pykbroker.cli.tables import print_lines
 from pykbroker.tools.client.errors import CommandError, require_success
 from wire.messages.describe_cluster import DescribeClusterRequest
 from wire.messages.unregister_broker import UnregisterBrokerRequest

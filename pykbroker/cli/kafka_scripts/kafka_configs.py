@@ -6,7 +6,9 @@ from collections.abc import Iterable, Mapping, Sequence
 import click
 
 from pykbroker.base.text.words import parse_list
-from pykbroker.cli.client_options import CLUSTER, Cluster
+from pykbroker.cli.common.client_options import CLUSTER, Cluster
+from pykbroker.cli.common.options import Options, flag, option, options
+from pykbroker.cli.common.tables import print_lines
 from pykbroker.cli.kafka_scripts.script import (
     Script,
     ignored_options,
@@ -15,8 +17,6 @@ from pykbroker.cli.kafka_scripts.script import (
     read_properties,
     script,
 )
-from pykbroker.cli.options import Options, flag, option, options
-from pykbroker.cli.tables import print_lines
 from pykbroker.core.security.scram_limits import MIN_ITERATIONS
 from pykbroker.tools.client import credentials
 from pykbroker.tools.client.config_requests import (

@@ -1,10 +1,10 @@
 from __future__ import annotations
 
-from pykbroker.cli.client_options import CONNECT_WITH_RETRIES, Cluster, connection_options
-from pykbroker.cli.command_tree import Command
+from pykbroker.cli.common.client_options import CONNECT_WITH_RETRIES, Cluster, connection_options
+from pykbroker.cli.common.command_tree import Command
+from pykbroker.cli.common.options import flag, option, options
 from pykbroker.cli.kafka_scripts.record_printer import OutputOptions, print_records
 from pykbroker.cli.kafka_scripts.script import script
-from pykbroker.cli.options import flag, option, options
 from pykbroker.tools.client.errors import CommandError
 from pykbroker.tools.client.record_receiver import (
     GroupReceiver,

@@ -5,8 +5,9 @@ import sys
 import click
 
 from pykbroker.base.processes.standard_streams import stdin_reader
-from pykbroker.cli.client_options import CONNECT_WITH_RETRIES, Cluster, connection_options
-from pykbroker.cli.command_tree import Command
+from pykbroker.cli.common.client_options import CONNECT_WITH_RETRIES, Cluster, connection_options
+from pykbroker.cli.common.command_tree import Command
+from pykbroker.cli.common.options import Options, flag, one_of, option, options
 from pykbroker.cli.kafka_scripts.line_parser import LineParser
 from pykbroker.cli.kafka_scripts.schema_properties import (
     READER_DEFAULTS,
@@ -15,9 +16,8 @@ from pykbroker.cli.kafka_scripts.schema_properties import (
     line_serializers,
 )
 from pykbroker.cli.kafka_scripts.script import ignored_options, merge_properties, script
-from pykbroker.cli.options import Options, flag, one_of, option, options
-from pykbroker.cli.produce import CODECS
-from pykbroker.cli.record_lines import numbered_lines
+from pykbroker.cli.records.produce import CODECS
+from pykbroker.cli.records.record_lines import numbered_lines
 from pykbroker.tools.client.errors import CommandError
 from pykbroker.tools.client.record_sender import OutgoingRecord, RecordSender
 from pykbroker.tools.client.topic_requests import auto_create

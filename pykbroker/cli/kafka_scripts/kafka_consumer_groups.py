@@ -5,13 +5,13 @@ from typing import TYPE_CHECKING
 
 import click
 
-from pykbroker.cli.client_options import CLUSTER, Cluster
+from pykbroker.cli.common.client_options import CLUSTER, Cluster
+from pykbroker.cli.common.options import flag, option, options
+from pykbroker.cli.common.tables import print_lines
 from pykbroker.cli.kafka_scripts import group_script
 from pykbroker.cli.kafka_scripts.group_options import GroupKind, TopicGroupOptions
 from pykbroker.cli.kafka_scripts.group_script import ACTIONS, INSTANCE, format_assignment
 from pykbroker.cli.kafka_scripts.script import script
-from pykbroker.cli.options import flag, option, options
-from pykbroker.cli.tables import print_lines
 from pykbroker.core.patterns import compile_pattern
 from pykbroker.tools.client.group_requests import Group, GroupMember, flatten_partitions
 

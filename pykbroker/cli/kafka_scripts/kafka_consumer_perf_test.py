@@ -5,12 +5,12 @@ from datetime import datetime
 from typing import NamedTuple
 
 from pykbroker.base.machine.clock import SystemClock
-from pykbroker.cli.client_options import Cluster, connection_options
-from pykbroker.cli.command_tree import Command
+from pykbroker.cli.common.client_options import Cluster, connection_options
+from pykbroker.cli.common.command_tree import Command
+from pykbroker.cli.common.options import flag, option
+from pykbroker.cli.common.tables import print_lines
 from pykbroker.cli.kafka_scripts.record_printer import IdleTimeout
 from pykbroker.cli.kafka_scripts.script import ignored_options, script
-from pykbroker.cli.options import flag, option
-from pykbroker.cli.tables import print_lines
 from pykbroker.tools.client.errors import CommandError, print_notice
 from pykbroker.tools.client.record_receiver import (
     GroupReceiver,

@@ -6,10 +6,10 @@ from collections.abc import Iterable, Sequence
 from datetime import datetime
 from typing import Any
 
-from pykbroker.cli.client_options import CLUSTER, Cluster
+from pykbroker.cli.common.client_options import CLUSTER, Cluster
+from pykbroker.cli.common.options import option
+from pykbroker.cli.common.tables import print_lines
 from pykbroker.cli.kafka_scripts.script import parse_principal, print_rows, script
-from pykbroker.cli.options import option
-from pykbroker.cli.tables import print_lines
 from pykbroker.tools.client.errors import CommandError, require_success
 from wire.messages.create_delegation_token import CreatableRenewers, CreateDelegationTokenRequest
 from wire.messages.describe_delegation_token import (

@@ -4,10 +4,10 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 from pykbroker.base.text.terminal import decode_for_display
+from pykbroker.cli.common.options import flag, one_of, option
+from pykbroker.cli.common.tables import print_lines
 from pykbroker.cli.kafka_scripts.index_dump import base_offset, index_lines
 from pykbroker.cli.kafka_scripts.script import ignored_options, script
-from pykbroker.cli.options import flag, one_of, option
-from pykbroker.cli.tables import print_lines
 from pykbroker.tools.client.errors import CommandError
 from pykbroker.tools.client.internal_records import dump_key_and_value
 from pykbroker.tools.client.record_files.segment_files import stored_batches

@@ -2,10 +2,10 @@ from __future__ import annotations
 
 from importlib import metadata
 
-from pykbroker.cli.client_options import CLUSTER, Cluster, parse_pairs
+from pykbroker.cli.common.client_options import CLUSTER, Cluster, parse_pairs
+from pykbroker.cli.common.options import argument, flag, option
+from pykbroker.cli.common.tables import print_lines
 from pykbroker.cli.kafka_scripts.script import reject_unsupported, script
-from pykbroker.cli.options import argument, flag, option
-from pykbroker.cli.tables import print_lines
 from pykbroker.tools.client.errors import CommandError, error_of
 from wire.messages.api_versions import ApiVersionsRequest
 from wire.messages.update_features import FeatureUpdateKey, UpdateFeaturesRequest

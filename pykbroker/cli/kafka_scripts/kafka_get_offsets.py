@@ -5,10 +5,10 @@ from collections.abc import Callable
 
 from pykbroker.base.text.java_patterns import compile_pattern
 from pykbroker.base.text.words import strip_list_spaces
-from pykbroker.cli.client_options import Cluster, connection_options
+from pykbroker.cli.common.client_options import Cluster, connection_options
+from pykbroker.cli.common.options import flag, option
+from pykbroker.cli.common.tables import print_lines
 from pykbroker.cli.kafka_scripts.script import script
-from pykbroker.cli.options import flag, option
-from pykbroker.cli.tables import print_lines
 from pykbroker.tools.client.errors import CommandError
 from pykbroker.tools.client.topic_lookup import all_topics, list_offsets, require_leaders
 

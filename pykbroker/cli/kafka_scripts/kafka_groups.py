@@ -1,8 +1,8 @@
 from __future__ import annotations
 
-from pykbroker.cli.client_options import CLUSTER, Cluster
+from pykbroker.cli.common.client_options import CLUSTER, Cluster
+from pykbroker.cli.common.options import flag, option
 from pykbroker.cli.kafka_scripts.script import print_rows, script
-from pykbroker.cli.options import flag, option
 from pykbroker.tools.client.errors import CommandError
 from pykbroker.tools.client.group_descriptions import list_all_groups
 

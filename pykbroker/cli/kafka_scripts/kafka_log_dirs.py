@@ -4,12 +4,12 @@ import json
 from collections.abc import Mapping
 
 from pykbroker.base.text.words import parse_list
-from pykbroker.cli.client_options import CLUSTER, Cluster
+from pykbroker.cli.common.client_options import CLUSTER, Cluster
+from pykbroker.cli.common.options import flag, option
+from pykbroker.cli.common.tables import print_lines
 from pykbroker.cli.kafka_scripts.java_errors import java_exception
 from pykbroker.cli.kafka_scripts.script import script
-from pykbroker.cli.options import flag, option
-from pykbroker.cli.reassign import parse_broker_ids
-from pykbroker.cli.tables import print_lines
+from pykbroker.cli.reassigning.reassign import parse_broker_ids
 from pykbroker.tools.client.errors import CommandError
 from pykbroker.tools.client.log_dir_requests import LogDirs, describe_log_dirs
 

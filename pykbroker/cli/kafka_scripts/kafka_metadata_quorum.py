@@ -13,10 +13,10 @@ from typing import TYPE_CHECKING
 
 from pykbroker.base.machine.clock import SystemClock
 from pykbroker.base.uuids import format_uuid
-from pykbroker.cli.client_options import CLUSTER, Cluster
+from pykbroker.cli.common.client_options import CLUSTER, Cluster
+from pykbroker.cli.common.options import argument, flag
+from pykbroker.cli.common.tables import print_lines
 from pykbroker.cli.kafka_scripts.script import ignored_options, reject_unsupported, script
-from pykbroker.cli.options import argument, flag
-from pykbroker.cli.tables import print_lines
 from pykbroker.tools.client.errors import CommandError
 from pykbroker.tools.client.quorum_requests import describe_quorum
 from wire.messages.metadata import MetadataRequest

@@ -11,11 +11,11 @@ from confluent_kafka import KafkaException, Producer
 
 from pykbroker.base.machine.clock import SystemClock
 from pykbroker.base.text.files import read_text
-from pykbroker.cli.client_options import Cluster, connection_options
-from pykbroker.cli.command_tree import Command
+from pykbroker.cli.common.client_options import Cluster, connection_options
+from pykbroker.cli.common.command_tree import Command
+from pykbroker.cli.common.options import flag, option
 from pykbroker.cli.kafka_scripts.perf_report import PerfReport
 from pykbroker.cli.kafka_scripts.script import ignored_options, script
-from pykbroker.cli.options import flag, option
 from pykbroker.tools.client.errors import CommandError
 from pykbroker.tools.client.librdkafka import convert_error, create_client, librdkafka_settings
 from pykbroker.tools.client.topic_requests import auto_create

@@ -4,17 +4,17 @@ import json
 from collections.abc import Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING
 
-from pykbroker.cli.client_options import CLUSTER, Cluster
+from pykbroker.cli.common.client_options import CLUSTER, Cluster
+from pykbroker.cli.common.options import flag, option
+from pykbroker.cli.common.tables import print_lines
 from pykbroker.cli.kafka_scripts import log_dir_moves, reassignment_throttles
 from pykbroker.cli.kafka_scripts import reassignment_throttles as throttles
 from pykbroker.cli.kafka_scripts.json_files import read_rows
 from pykbroker.cli.kafka_scripts.log_dir_moves import Replica
 from pykbroker.cli.kafka_scripts.script import script
-from pykbroker.cli.options import flag, option
-from pykbroker.cli.reassign import parse_broker_ids
+from pykbroker.cli.reassigning.reassign import parse_broker_ids
 from pykbroker.cli.reassigning.replica_placement import place_replicas
 from pykbroker.cli.reassigning.snapshot import read_snapshot
-from pykbroker.cli.tables import print_lines
 from pykbroker.tools.client import TopicPartition, reassignment_requests
 from pykbroker.tools.client.errors import CommandError
 from pykbroker.tools.client.topic_lookup import all_topics, partitions_by_key, require_topics

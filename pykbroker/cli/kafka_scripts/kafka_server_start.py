@@ -6,11 +6,11 @@ import os
 import subprocess
 
 from pykbroker.base.processes.interpreter import python_command
+from pykbroker.cli.common.options import argument, flag, option
+from pykbroker.cli.common.server_options import ServeOptions
+from pykbroker.cli.common.tables import print_lines
 from pykbroker.cli.kafka_scripts.script import script
-from pykbroker.cli.options import argument, flag, option
-from pykbroker.cli.serve import run_serve
-from pykbroker.cli.server_options import ServeOptions
-from pykbroker.cli.tables import print_lines
+from pykbroker.cli.servers.serve import run_serve
 from pykbroker.tools.client.errors import CommandError
 
 OUTPUT = "kafkaServer.out"

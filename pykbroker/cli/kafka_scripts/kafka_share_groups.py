@@ -2,12 +2,12 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from pykbroker.cli.client_options import CLUSTER, Cluster
+from pykbroker.cli.common.client_options import CLUSTER, Cluster
+from pykbroker.cli.common.options import flag, options
 from pykbroker.cli.kafka_scripts import group_script
 from pykbroker.cli.kafka_scripts.group_options import GroupKind, TopicGroupOptions
 from pykbroker.cli.kafka_scripts.group_script import ACTIONS, format_assignment
 from pykbroker.cli.kafka_scripts.script import print_rows, script
-from pykbroker.cli.options import flag, options
 from pykbroker.tools.client.share_group_requests import delete_start_offsets
 
 KIND = GroupKind(

@@ -12,9 +12,9 @@ from collections.abc import Sequence
 from pykbroker.base.machine.clock import SystemClock, random_uuid
 from pykbroker.base.machine.world import real_world
 from pykbroker.base.uuids import format_uuid
+from pykbroker.cli.common.options import argument, flag, option
+from pykbroker.cli.common.tables import print_lines
 from pykbroker.cli.kafka_scripts.script import ignored_options, reject_unsupported, script
-from pykbroker.cli.options import argument, flag, option
-from pykbroker.cli.tables import print_lines
 from pykbroker.config.kraft_quorum import INITIAL_CONTROLLERS_FILE, parse_voters
 from pykbroker.config.loading import load
 from pykbroker.log.directories.log_dir import format_log_dir, read_meta_properties, start_errors

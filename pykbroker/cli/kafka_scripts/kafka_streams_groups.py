@@ -3,13 +3,13 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
-from pykbroker.cli.client_options import CLUSTER, Cluster
+from pykbroker.cli.common.client_options import CLUSTER, Cluster
+from pykbroker.cli.common.options import flag, option, options
+from pykbroker.cli.common.tables import print_lines
 from pykbroker.cli.kafka_scripts import group_script, reset_offsets
 from pykbroker.cli.kafka_scripts.group_options import GroupKind, GroupOptions
 from pykbroker.cli.kafka_scripts.group_script import ACTIONS
 from pykbroker.cli.kafka_scripts.script import print_failure, script
-from pykbroker.cli.options import flag, option, options
-from pykbroker.cli.tables import print_lines
 from pykbroker.tools.client.errors import CommandError
 from pykbroker.tools.client.group_descriptions import find_groups
 from pykbroker.tools.client.group_offsets import committed_offsets, existing_topics

@@ -8,10 +8,10 @@ from typing import TYPE_CHECKING, Any
 from pykbroker.base.text.java_patterns import compile_pattern
 from pykbroker.base.text.words import strip_list_spaces
 from pykbroker.base.uuids import format_uuid
-from pykbroker.cli.client_options import CLUSTER, Cluster, parse_pairs
+from pykbroker.cli.common.client_options import CLUSTER, Cluster, parse_pairs
+from pykbroker.cli.common.options import Options, flag, option, options
+from pykbroker.cli.common.tables import print_lines
 from pykbroker.cli.kafka_scripts.script import ignored_options, print_failure, script
-from pykbroker.cli.options import Options, flag, option, options
-from pykbroker.cli.tables import print_lines
 from pykbroker.tools.client.config_requests import DEFAULT, TOPIC, describe_configs
 from pykbroker.tools.client.errors import CommandError
 from pykbroker.tools.client.reassignment_requests import PartitionReassignment, list_reassignments

@@ -4,10 +4,10 @@ from collections import defaultdict
 from collections.abc import Sequence
 
 from pykbroker.base.machine.clock import SystemClock
-from pykbroker.cli.client_options import CLUSTER, Cluster
+from pykbroker.cli.common.client_options import CLUSTER, Cluster
+from pykbroker.cli.common.options import argument, option
+from pykbroker.cli.common.tables import print_lines
 from pykbroker.cli.kafka_scripts.script import script
-from pykbroker.cli.options import argument, option
-from pykbroker.cli.tables import print_lines
 from pykbroker.tools.client import TopicPartition
 from pykbroker.tools.client.cluster import TRANSACTION
 from pykbroker.tools.client.errors import CommandError

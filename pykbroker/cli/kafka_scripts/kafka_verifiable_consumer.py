@@ -12,10 +12,10 @@ import click
 from confluent_kafka import Consumer, KafkaException, TopicPartition
 
 from pykbroker.base.machine.clock import SystemClock
-from pykbroker.cli.client_options import CONNECT_WITH_RETRIES, Cluster, connection_options
-from pykbroker.cli.command_tree import Command
+from pykbroker.cli.common.client_options import CONNECT_WITH_RETRIES, Cluster, connection_options
+from pykbroker.cli.common.command_tree import Command
+from pykbroker.cli.common.options import flag, option
 from pykbroker.cli.kafka_scripts.script import script
-from pykbroker.cli.options import flag, option
 from pykbroker.tools.client.librdkafka import (
     consumer_defaults,
     create_client,

@@ -13,11 +13,11 @@ import click
 from confluent_kafka import KafkaError, Message, Producer
 
 from pykbroker.base.machine.clock import SystemClock
-from pykbroker.cli.client_options import CONNECT_WITH_RETRIES, Cluster, connection_options
-from pykbroker.cli.command_tree import Command
+from pykbroker.cli.common.client_options import CONNECT_WITH_RETRIES, Cluster, connection_options
+from pykbroker.cli.common.command_tree import Command
+from pykbroker.cli.common.options import option
 from pykbroker.cli.kafka_scripts.kafka_producer_perf_test import send
 from pykbroker.cli.kafka_scripts.script import script
-from pykbroker.cli.options import option
 from pykbroker.tools.client.librdkafka import create_client, librdkafka_settings
 from pykbroker.tools.client.topic_requests import auto_create
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from pykbroker.cli.kafka_scripts.script import parse_bool_property
-from pykbroker.cli.record_lines import excerpt
+from pykbroker.cli.records.record_lines import excerpt
 from pykbroker.tools.client.errors import CommandError
 from pykbroker.tools.client.record_sender import OutgoingRecord
 

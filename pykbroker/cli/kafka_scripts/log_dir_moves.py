@@ -6,7 +6,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
-from pykbroker.cli.tables import print_lines
+from pykbroker.cli.common.tables import print_lines
 from pykbroker.tools.client.cluster import Cluster, attempts
 from pykbroker.tools.client.errors import CommandError, broker_error
 from pykbroker.tools.client.log_dir_requests import describe_log_dirs

@@ -8,7 +8,7 @@ from collections.abc import Iterable, Sequence
 from confluent_kafka import KafkaError, Message
 
 from pykbroker.base.machine.clock import SystemClock
-from pykbroker.cli.tables import print_lines
+from pykbroker.cli.common.tables import print_lines
 from pykbroker.tools.client.errors import CommandError, print_notice
 from pykbroker.tools.client.librdkafka import convert_error
 

@@ -8,8 +8,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from typing import NamedTuple
 
-from pykbroker.cli.client_options import Cluster
-from pykbroker.cli.tables import print_lines
+from pykbroker.cli.common.client_options import Cluster
+from pykbroker.cli.common.tables import print_lines
 from pykbroker.tools.client import TopicPartition
 from pykbroker.tools.client.config_requests import BROKER, TOPIC, alter_configs
 from pykbroker.tools.client.reassignment_requests import PartitionReassignment

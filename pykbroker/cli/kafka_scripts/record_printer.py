@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 import click
 
 from pykbroker.base.machine.clock import SystemClock
+from pykbroker.cli.common.options import Options, flag, option
 from pykbroker.cli.kafka_scripts.console_formatter import DEFAULT_PROPERTIES, MessageFormatter
 from pykbroker.cli.kafka_scripts.schema_formatter import (
     FORMATTER_DEFAULTS,
@@ -17,7 +18,6 @@ from pykbroker.cli.kafka_scripts.schema_formatter import (
     SchemaFormatter,
 )
 from pykbroker.cli.kafka_scripts.script import merge_properties
-from pykbroker.cli.options import Options, flag, option
 from pykbroker.tools.client.errors import CommandError, print_notice
 from pykbroker.tools.client.internal_records import FORMATTERS, format_internal_record
 

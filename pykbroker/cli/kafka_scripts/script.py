@@ -19,10 +19,10 @@ from click.core import ParameterSource
 
 from pykbroker.base.text.files import read_text
 from pykbroker.base.text.words import parse_bool
-from pykbroker.cli.client_options import parse_pairs
-from pykbroker.cli.command_tree import Command
-from pykbroker.cli.script_option import ScriptOption
-from pykbroker.cli.tables import print_lines
+from pykbroker.cli.common.client_options import parse_pairs
+from pykbroker.cli.common.command_tree import Command
+from pykbroker.cli.common.script_option import ScriptOption
+from pykbroker.cli.common.tables import print_lines
 from pykbroker.config.properties import parse_properties_file
 from pykbroker.errors import StartError
 from pykbroker.tools.client.errors import CommandError, print_notice

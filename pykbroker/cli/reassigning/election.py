@@ -6,7 +6,7 @@ from collections.abc import Iterable
 
 from pykbroker.base.machine.clock import SystemClock
 from pykbroker.base.text.words import pluralize
-from pykbroker.cli.progress import Progress
+from pykbroker.cli.common.progress import Progress
 from pykbroker.cli.reassigning.delays import Delays, format_partitions
 from pykbroker.cli.reassigning.snapshot import read_partitions
 from pykbroker.tools.client import TopicPartition, reassignment_requests

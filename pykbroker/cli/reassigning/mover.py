@@ -29,8 +29,8 @@ from itertools import islice
 from pykbroker.base.machine import system
 from pykbroker.base.machine.clock import SystemClock
 from pykbroker.base.text.words import pluralize
+from pykbroker.cli.common.progress import Progress
 from pykbroker.cli.kafka_scripts.reassignment_throttles import Move
-from pykbroker.cli.progress import Progress
 from pykbroker.cli.reassigning.copy_monitor import CopyMonitor
 from pykbroker.cli.reassigning.delays import REPORT_AFTER_MS, Delays, format_partitions
 from pykbroker.cli.reassigning.election import PreferredElection

@@ -7,10 +7,10 @@ from collections import Counter, defaultdict
 from collections.abc import Sequence
 
 from pykbroker.base.text.words import format_bytes, pluralize
+from pykbroker.cli.common.tables import print_rows
 from pykbroker.cli.reassigning.plans import how_to_uncordon
 from pykbroker.cli.reassigning.replica_placement import Assignment
 from pykbroker.cli.reassigning.snapshot import Disks, Snapshot
-from pykbroker.cli.tables import print_rows
 from pykbroker.tools.client.errors import CommandError, print_notice
 from pykbroker.tools.client.log_dir_requests import LogDirs, replica_sizes, usable_log_dirs
 

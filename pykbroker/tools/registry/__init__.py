@@ -8,6 +8,7 @@
     topic.py       creates the topic                    store_reader.py   reads it
     store_writer.py     writes it, with fencing              election.py    elects the registry that writes
     values/        encodes and decodes records with their schemas, for the command line and tests
+    registry_process.py   runs a registry as the child process of a broker
 
 The registry is an ordinary client of its cluster. It has the REST API and the record format of Confluent Schema Registry,
 so Confluent's registry and Karapace can run alongside it, before it or after it.

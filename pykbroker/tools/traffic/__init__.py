@@ -7,8 +7,7 @@ Decoding. An *exchange* is a request with its response, and a *conversation* is 
     messages.py           locates and replaces the body of a message
     redaction.py          removes passwords and tokens
 
-The proxy:
-    proxy_options.py      its command-line options, and its startup
+The proxy, which cli/traffic/proxy_options.py starts:
     proxy.py              one listening port per broker
     relay.py              forwards one connection
     address_rewriting.py  replaces the broker addresses in responses with the proxy's

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from pykbroker.cli.progress import Progress
+from pykbroker.cli.common.progress import Progress
 from pykbroker.cli.reassigning import apache_kafka, delays, election, mover, snapshot
 from pykbroker.testing import Cluster
 from pykbroker.tools.client.config_requests import BROKER, TOPIC, alter_configs

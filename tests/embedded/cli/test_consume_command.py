@@ -94,7 +94,7 @@ def test_bounded_read_does_not_wait_for_a_deleted_topic(
             assert run("topic", "delete", "orders", "--yes").code == 0
             super().__init__(*args, **options)
 
-    monkeypatch.setattr("pykbroker.cli.consume.StandaloneReceiver", TopicDeletingReceiver)
+    monkeypatch.setattr("pykbroker.cli.records.consume.StandaloneReceiver", TopicDeletingReceiver)
     (tmp_path / "quickly").write_text("metadata.max.age.ms=100")
     settings = "--command-config", str(tmp_path / "quickly")
     found = run("consume", "orders", "--stop-at-end", *partitions, *settings)
@@ -120,7 +120,7 @@ def test_bounded_read_stops_despite_a_busy_producer(
             self.ended.clear()
             return found
 
-    monkeypatch.setattr("pykbroker.cli.consume.StandaloneReceiver", ProducingReceiver)
+    monkeypatch.setattr("pykbroker.cli.records.consume.StandaloneReceiver", ProducingReceiver)
     assert run("consume", "orders", "--stop-at-end").out == "a\n"
 
 
@@ -343,7 +343,7 @@ def test_partition_without_a_leader_is_reported_and_awaited(
             notices.append(notice)
             fault.remove()
 
-        monkeypatch.setattr("pykbroker.cli.consume.print_notice", restart_victim)
+        monkeypatch.setattr("pykbroker.cli.records.consume.print_notice", restart_victim)
         done = run_plain("consume", "solo", "--max-messages", "1", *where)
         assert (done.code, done.out) == (0, "solo-0\n")
         assert notices == ["Waiting for a leader of solo-0, to read from the beginning there."]

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from confluent_kafka import Producer
 
-from pykbroker.cli.progress import Progress
+from pykbroker.cli.common.progress import Progress
 from pykbroker.testing import Broker
 from pykbroker.tools.client.cluster import Cluster
 from pykbroker.tools.client.partitioner import murmur2
@@ -148,7 +148,7 @@ def test_only_committed_records_are_consumed(
     producer.begin_transaction()
     producer.produce("orders", "open")
     producer.flush(DEADLINE_S)
-    monkeypatch.setattr("pykbroker.cli.consume.TRANSACTION_WAIT_MS", 0)
+    monkeypatch.setattr("pykbroker.cli.records.consume.TRANSACTION_WAIT_MS", 0)
     done = run("consume", "orders", "--stop-at-end", "--committed")
     assert (done.code, done.out) == (1, "kept\n"), "an open transaction must not block the command"
     producer.abort_transaction(DEADLINE_S)
@@ -178,7 +178,7 @@ def test_missing_topic_is_reported_with_a_suggestion(run: Run, broker: Broker) -
 
 def test_progress_is_shown_only_on_a_terminal(monkeypatch: pytest.MonkeyPatch) -> None:
     keyboard, terminal = os.openpty()
-    monkeypatch.setattr("pykbroker.cli.progress.UPDATE_INTERVAL_MS", 0)
+    monkeypatch.setattr("pykbroker.cli.common.progress.UPDATE_INTERVAL_MS", 0)
     for is_shown, target in ((True, terminal), (False, os.open(os.devnull, os.O_WRONLY))):
         with open(target, "w") as stderr:
             monkeypatch.setattr("sys.stderr", stderr)

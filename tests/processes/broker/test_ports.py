@@ -15,8 +15,8 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from pykbroker.cli import proxy_options
-from pykbroker.cli.console import console
+from pykbroker.cli.admin.console import console
+from pykbroker.cli.traffic import proxy_options
 from pykbroker.config.jaas import PLAIN_MODULE
 from pykbroker.config.listeners import broker_listeners
 from pykbroker.config.loading import load
@@ -283,7 +283,7 @@ def test_control_port(monkeypatch: pytest.MonkeyPatch) -> None:
 def test_tap_and_record(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    from pykbroker.cli.tap import View
+    from pykbroker.cli.traffic.tap import View
     from pykbroker.tools.traffic.viewer import Viewer
 
     assert proxy_options.DEFAULT_LISTEN == "127.0.0.1:19092"

@@ -55,7 +55,7 @@ sys.exit(main(["serve"]))
 @pytest.mark.parametrize(
     ("module", "exit_code", "error"),
     # Click ends the line on which the terminal has echoed ^C.
-    [("pykbroker.cli.commands", -signal.SIGINT, ""), ("pykbroker.cli.serve", 130, "\n")],
+    [("pykbroker.cli.commands", -signal.SIGINT, ""), ("pykbroker.cli.servers.serve", 130, "\n")],
 )
 def test_ctrl_c_during_the_first_imports_exits_without_a_traceback(
     module: str, exit_code: int, error: str

@@ -16,7 +16,7 @@ from pathlib import Path
 import pytest
 
 from pykbroker.base.tls.dev_certificates import create_certificates
-from pykbroker.cli.serve import log_advertising_hint
+from pykbroker.cli.servers.serve import log_advertising_hint
 from pykbroker.config.broker import BrokerConfig
 from tests.support.processes.process import ENVIRON, PYKBROKER
 from tests.support.waiting import DEADLINE_S

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from pykbroker.base.installation import compiling
-from pykbroker.cli.compile import compile as compile_command
+from pykbroker.cli.installation.compile import compile as compile_command
 from pykbroker.errors import StartError
 from wire.records import EXTENSION_SOURCES
 

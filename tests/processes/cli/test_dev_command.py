@@ -48,7 +48,7 @@ def test_control_option_defaults_to_port_9090(monkeypatch: pytest.MonkeyPatch) -
     """That is also the default port of `pykbroker fault`."""
     plans: list[DevPlan] = []
     monkeypatch.setattr("pykbroker.base.program_log.configure", lambda _level: None)
-    monkeypatch.setattr("pykbroker.cli.dev.run", lambda plan, _console: plans.append(plan) or 0)
+    monkeypatch.setattr("pykbroker.cli.testing.dev.run", lambda plan, _console: plans.append(plan) or 0)
     for given in (), ("--control",), ("--control", "--port", "0"), ("--control", "9191"):
         assert main(["dev", *given]) == 0
     gc.enable()  # The command disables the garbage collector until the broker is ready.

@@ -14,7 +14,7 @@ from click.testing import CliRunner
 from docker import DockerClient
 from docker.errors import APIError
 
-from pykbroker.cli import run as run_command
+from pykbroker.cli.testing import run as run_command
 from pykbroker.testing.docker.engine import uploads
 from pykbroker.testing.docker.engine.images import Images, Kind
 from pykbroker.testing.docker.engine.session import Session
@@ -210,6 +210,6 @@ def test_wrong_options_are_rejected(options: list[str], error: str) -> None:
 
 
 def test_option_is_rejected_on_windows(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("pykbroker.cli.run.HAS_UNIX_SOCKETS", False)
+    monkeypatch.setattr("pykbroker.cli.testing.run.HAS_UNIX_SOCKETS", False)
     result = CliRunner().invoke(run_command.run, ["--docker", "--", "true"])
     assert (result.exit_code, "not supported on Windows" in result.output) == (2, True)

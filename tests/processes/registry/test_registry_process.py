@@ -16,8 +16,8 @@ import pytest
 
 from pykbroker.base.processes.interpreter import PythonCommand
 from pykbroker.base.tls.dev_certificates import create_certificates
-from pykbroker.cli.registry_process import RegistryProcess
 from pykbroker.testing import Broker
+from pykbroker.tools.registry.registry_process import RegistryProcess
 from pykbroker_conformance.harness.process import free_port
 from tests.support.registry.rest_client import register, send
 from tests.support.waiting import DEADLINE_S

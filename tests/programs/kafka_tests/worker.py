@@ -23,9 +23,9 @@ from typing import NoReturn
 SIOCSIFFLAGS, IFF_UP = 0x8914, 1
 PRELOADED = (
     "pykbroker.assembly.process",
-    "pykbroker.cli.serve",
-    "pykbroker.cli.controller",
-    "pykbroker.cli.quorum_plan",
+    "pykbroker.cli.servers.serve",
+    "pykbroker.assembly.controller",
+    "pykbroker.assembly.quorum_plan",
 )
 
 

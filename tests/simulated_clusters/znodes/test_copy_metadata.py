@@ -7,7 +7,7 @@ from itertools import count
 import pytest
 import trio
 
-from pykbroker.cli.copy_metadata import copy
+from pykbroker.cli.storage.copy_metadata import copy
 from pykbroker.config.broker import BrokerConfig
 from pykbroker.core.cluster.znodes import COPY_BEGUN
 from pykbroker.errors import StartError

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 import trio
 
-from pykbroker.cli.recover import recover_topics
+from pykbroker.cli.storage.recover import recover_topics
 from pykbroker.config.broker import BrokerConfig
 from pykbroker.testing.simulated.disk import MemoryDisk
 from tests.support.world.admin import create_topic_on

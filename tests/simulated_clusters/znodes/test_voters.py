@@ -10,7 +10,7 @@ import pytest
 import trio
 
 from pykbroker.assembly.broker import Broker
-from pykbroker.cli.recover import recover_topics
+from pykbroker.cli.storage.recover import recover_topics
 from pykbroker.errors import StartError
 from pykbroker.testing.clock import VirtualClock
 from pykbroker.testing.simulated.disk import MemoryDisk

@@ -8,7 +8,7 @@ from contextlib import asynccontextmanager
 import pytest
 import trio
 
-from pykbroker.cli.recover import recover_topics
+from pykbroker.cli.storage.recover import recover_topics
 from pykbroker.config.broker import BrokerConfig
 from pykbroker.errors import StartError
 from pykbroker.log.directories.metadata_copy import ChangeCount, MetadataCopy

@@ -18,7 +18,7 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import NamedTuple
 
-from pykbroker.cli.manual import find_page
+from pykbroker.cli.installation.manual import find_page
 from pykbroker_conformance.harness.process import free_port
 from tests.support.processes.process import ENVIRON, PYKBROKER, ServerProcess
 from tests.support.waiting import DEADLINE_S

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import threading
 
-from pykbroker.cli.proxy_options import broker_connector
+from pykbroker.cli.traffic.proxy_options import broker_connector
 from pykbroker.tools.traffic.conversation import ExchangeListener
 from pykbroker.tools.traffic.proxy import Tap
 from pykbroker.tools.traffic.summary import ExchangeSummary, TopicNameCache

@@ -10,9 +10,9 @@ import click
 import pytest
 
 from pykbroker import cli
-from pykbroker.cli import suite_run
-from pykbroker.cli.command_tree import Command, CommandGroup, import_command, read_help
 from pykbroker.cli.commands import MODULES, commands
+from pykbroker.cli.common.command_tree import Command, CommandGroup, import_command, read_help
+from pykbroker.cli.conformance_suite import suite_run
 from pykbroker.errors import StartError
 from pykbroker.testing import Broker
 from pykbroker.tools.registry.settings import CommandLine
@@ -127,8 +127,8 @@ def test_no_authentication_reaches_the_registry(run_plain: Run, monkeypatch: pyt
     def read_settings(_variables: object, command_line: CommandLine, **_: object) -> None:
         raise StartError(f"no_authentication={command_line.no_authentication}", 1)
 
-    monkeypatch.setattr("pykbroker.cli.registry.read_settings", read_settings)
-    monkeypatch.setattr("pykbroker.cli.registry.configure_process", lambda _: None)
+    monkeypatch.setattr("pykbroker.cli.servers.registry.read_settings", read_settings)
+    monkeypatch.setattr("pykbroker.cli.servers.registry.configure_process", lambda _: None)
     assert run_plain("registry", "--no-authentication").err == "pykbroker: no_authentication=True\n"
 
 

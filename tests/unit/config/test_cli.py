@@ -9,9 +9,9 @@ import pytest
 
 from pykbroker import cli
 from pykbroker.base.program_log import LEVELS
-from pykbroker.cli import serve
 from pykbroker.cli.cluster.member import ClusterPlan
-from pykbroker.cli.server_options import ServeOptions
+from pykbroker.cli.common.server_options import ServeOptions
+from pykbroker.cli.servers import serve
 from pykbroker.errors import ConfigError
 
 # -- the arguments of `serve`

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from pykbroker.cli.serve import log_loopback_hint
+from pykbroker.cli.servers.serve import log_loopback_hint
 from pykbroker.config import image_variables, loading
 from pykbroker.config.image_variables import default_listeners
 from pykbroker.config.loading import load
@@ -17,7 +17,9 @@ from pykbroker.errors import ConfigError, StartError
 def no_container(monkeypatch: pytest.MonkeyPatch) -> None:
     """Hide the container in which the tests themselves may run."""
     monkeypatch.setattr(image_variables, "is_running_in_container", lambda environ: "container" in environ)
-    monkeypatch.setattr("pykbroker.cli.serve.is_running_in_container", lambda environ: "container" in environ)
+    monkeypatch.setattr(
+        "pykbroker.cli.servers.serve.is_running_in_container", lambda environ: "container" in environ
+    )
 
 
 def given(**environ: str) -> dict[str, str]:

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
+from pykbroker.assembly.quorum_plan import plan_metadata_ports
 from pykbroker.base.machine import network
-from pykbroker.cli.quorum_plan import plan_metadata_ports
 from pykbroker.config.kraft_quorum import INITIAL_CONTROLLERS_FILE, SERVERS, QuorumPlan, plan_quorum_role
 from pykbroker.config.loading import LoadedSettings, load
 from pykbroker.config.metadata_exposure import exposure_warnings

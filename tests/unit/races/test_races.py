@@ -9,7 +9,7 @@ from types import SimpleNamespace
 import pytest
 from confluent_kafka import Consumer, TopicPartition
 
-from pykbroker.cli.server_options import with_emulation
+from pykbroker.cli.common.server_options import with_emulation
 from pykbroker.config.emulation import load_release, recordings
 from pykbroker.config.loading import load
 from pykbroker.races.catalog import CLIENT_RACES, MAX_EXPLAINED, Race, RaceHit, explain

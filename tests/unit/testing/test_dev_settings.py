@@ -7,7 +7,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from pykbroker.cli.dev import open_console
+from pykbroker.cli.testing.dev import open_console
 from pykbroker.config.image_variables import ENTRY_POINT
 from pykbroker.errors import ConfigError
 from pykbroker.testing import Broker
@@ -67,7 +67,7 @@ def test_console_of_a_secured_broker_requires_a_token(
     def entrance(*_: object, requires_token: bool) -> SimpleNamespace:
         return SimpleNamespace(url="with token" if requires_token else "open")
 
-    monkeypatch.setattr("pykbroker.cli.dev.ConsoleListener", entrance)
+    monkeypatch.setattr("pykbroker.cli.testing.dev.ConsoleListener", entrance)
     with Broker(sasl=sasl) as broker:
         assert open_console("0", broker, None, access=None) == ("with token" if sasl else "open")
 

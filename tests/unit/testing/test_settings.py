@@ -40,7 +40,10 @@ def test_settings_are_resolved_as_by_serve(settings, monkeypatch):
 
 @pytest.mark.slower
 def test_each_setting_that_only_serve_reads_has_a_reason():
-    of_serve = re.compile(r"cli/|testing/|config/(tables/|paths|kraft_quorum|image_var|environ)")
+    of_serve = re.compile(
+        r"cli/|testing/|config/(tables/|paths|kraft_quorum|image_var|environ)"
+        r"|assembly/(controller|ensemble|quorum_plan|store_process|voters_file)|tools/registry/registry_process"
+    )
     package = Path(ROOT, "pykbroker")
     literals = {True: set(), False: set()}
     for file in package.rglob("*.py"):

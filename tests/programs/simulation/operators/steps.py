@@ -12,7 +12,7 @@ from contextlib import asynccontextmanager, suppress
 
 import trio
 
-from pykbroker.cli.recover import recover_topics
+from pykbroker.cli.storage.recover import recover_topics
 from pykbroker.core.controller.config_rules import ConfigResourceType
 from pykbroker.metrics.health import cluster_problems
 from pykbroker.testing.simulated.disk import MemoryDisk

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 import trustme
 
-from pykbroker.cli.zookeeper import server_tls
+from pykbroker.cli.servers.zookeeper import server_tls
 from pykbroker.errors import ConfigError
 
 CERTIFICATE = trustme.CA().issue_cert("127.0.0.1")

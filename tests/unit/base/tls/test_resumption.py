@@ -12,7 +12,7 @@ import pytest
 
 from pykbroker.base.machine.files import DiskFiles
 from pykbroker.base.tls import resumption
-from pykbroker.cli.zookeeper import server_tls
+from pykbroker.cli.servers.zookeeper import server_tls
 from pykbroker.config.broker import BrokerConfig
 from pykbroker.config.listener_settings import ListenerSettings
 from pykbroker.server.net.handshakes import explain_handshake_error

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from pykbroker.cli.server_options import with_emulation
+from pykbroker.cli.common.server_options import with_emulation
 from pykbroker.config.behavior import Behavior
 from pykbroker.config.broker import BrokerConfig
 from pykbroker.config.loading import load

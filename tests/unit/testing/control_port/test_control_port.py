@@ -15,7 +15,7 @@ from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient
 
 from pykbroker.base.web.web_server import MAX_BODY_BYTES, MAX_CONNECTIONS, MAX_HEADER_BYTES
-from pykbroker.cli.fault import fault
+from pykbroker.cli.testing.fault import fault
 from pykbroker.testing import Broker
 from pykbroker.testing.control_port import broker_pool, routes
 from pykbroker.testing.control_port.control import ControlPort

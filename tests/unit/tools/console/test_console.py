@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from pykbroker.base.machine.clock import SystemClock
-from pykbroker.cli.dev import open_console
+from pykbroker.cli.testing.dev import open_console
 from pykbroker.testing import Broker
 from pykbroker.testing.control_port.broker_pool import BrokerPool
 from pykbroker.testing.control_port.dev import ConsoleAccess

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from pykbroker.cli.tap import View
+from pykbroker.cli.traffic.tap import View
 from pykbroker.tools.traffic.capture import InvalidCaptureError, parse_segment, read_packets
 from pykbroker.tools.traffic.capture_decoder import ACK, SYN, CaptureDecoder
 from pykbroker.tools.traffic.reassembly import MAX_OUT_OF_ORDER_BYTES, TcpReassembler

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from pykbroker.cli.tap import View
+from pykbroker.cli.traffic.tap import View
 from pykbroker.tools.traffic.conversation import UNKNOWN
 from pykbroker.tools.traffic.viewer import Viewer
 from tests.support.traffic.sample_messages import ConversationDriver, request, response

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from pykbroker.cli.tap import View
+from pykbroker.cli.traffic.tap import View
 from pykbroker.tools.traffic.conversation import Exchange
 from pykbroker.tools.traffic.formatting import format_exchange, format_line
 from pykbroker.tools.traffic.redaction import has_secrets

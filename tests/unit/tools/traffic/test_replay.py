@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 from confluent_kafka import Consumer, Producer
 
-from pykbroker.cli.replay import parse_speed
+from pykbroker.cli.traffic.replay import parse_speed
 from pykbroker.testing import Broker
 from pykbroker.tools.traffic.conversation import Timestamp
 from pykbroker.tools.traffic.recorder import Recorder

@@ -306,7 +306,7 @@ def _run_process(system: ContainerSystem, call: Call, arguments: Sequence[str], 
         require_known(call.name, [call.streams.stdin.getvalue()])
     # A KafkaContainer runs inside pytest, which puts the tests' folders first in `sys.path`. They may have a `types.py`.
     command = python_command(
-        "pykbroker.cli.script_process",
+        "pykbroker.cli.kafka_scripts.script_process",
         folder,
         call.name,
         *arguments,

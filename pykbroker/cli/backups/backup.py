@@ -1,0 +1,85 @@
+"""`pykbroker backup`: save the topics, offsets, ACLs, quotas and schemas of a running cluster."""
+
+from __future__ import annotations
+
+from pykbroker.base.machine.clock import SystemClock
+from pykbroker.base.text.times import RELATIVE_TIME, parse_time
+from pykbroker.base.text.words import pluralize
+from pykbroker.cli.backups.backup_run import BackupOptions, BackupRun
+from pykbroker.cli.backups.folder import BackupFolder
+from pykbroker.cli.backups.source import PARTS
+from pykbroker.cli.common.client_options import CLUSTER, Cluster
+from pykbroker.cli.common.command_tree import command
+from pykbroker.cli.common.options import argument, option
+from pykbroker.cli.common.progress import Progress
+from pykbroker.tools.client.errors import CommandError, print_notice
+from pykbroker.tools.client.read_ends import TRANSACTION_WAIT_MS
+from pykbroker.tools.client.record_files.atomic_files import reporting_file_errors
+
+FIRST_RUN_NOTICE = (
+    "No client can read SCRAM credentials, so the backup has no users. It also cannot notice the topics and groups that"
+    " this user may not describe."
+)
+
+
+@command(
+    "pykbroker backup /backup/kafka",
+    "pykbroker backup /backup/kafka --keep 30d --exclude-topic 'tmp-*'",
+)
+def backup(
+    directory: str = argument("DIR"),
+    keep: str | None = option(
+        "AGE",
+        "Remove from the backup what the cluster deleted longer ago than this, such as 30d. [keep everything]",
+    ),
+    excluded_topics: tuple[str, ...] = option(
+        "--exclude-topic PATTERN", "Leave out these topics, where * matches any text; may be repeated."
+    ),
+    without: tuple[str, ...] = option("", "Leave out this part; may be repeated.", choices=PARTS),
+    transaction_wait: int = option(
+        "SECONDS",
+        "How long to wait for open transactions.",
+        shown_default=TRANSACTION_WAIT_MS // 1000,
+        minimum=0,
+    ),
+    cluster: Cluster = CLUSTER,
+) -> None:
+    """Back up a running broker or cluster.
+
+    The backup has the topics with their settings and committed records, the groups' offsets, the ACLs, the quotas and the
+    registry's schemas. A later run into the same directory copies only what is new. If anything cannot be saved, the
+    command saves the rest and exits with 1.
+    """
+    options = BackupOptions(excluded_topics, without, transaction_wait * 1000, parse_keep(keep))
+    folder = BackupFolder(directory)
+    with (
+        reporting_file_errors(directory),
+        folder.open_for_run() as manifest,
+        Progress(in_logs=True) as progress,
+    ):
+        is_first_run = manifest.saved_ms is None
+        run = BackupRun(cluster, folder, manifest, options)
+        run.run(progress)
+
+    records = pluralize(run.record_count, "new record")
+    print_notice(f"Saved {pluralize(run.topic_count, 'topic')} with {records} to {directory}.")
+    if is_first_run:
+        print_notice(FIRST_RUN_NOTICE)
+    for line in (*run.notices, *run.problems):
+        print_notice(line)
+    if run.problems:
+        raise CommandError(
+            f"the backup had {pluralize(len(run.problems), 'problem')}, and saved everything else"
+        )
+
+
+def parse_keep(age: str | None) -> int | None:
+    """Return the time that lies this long ago."""
+    if age is None:
+        return None
+    try:
+        if not RELATIVE_TIME.fullmatch(age):
+            raise ValueError("give a duration such as 12h or 30d")
+        return parse_time(age, SystemClock().now_ms())
+    except ValueError as error:
+        raise CommandError(f"--keep {age}: {error}", exit_code=2) from None

@@ -1,0 +1,1 @@
+"""`pykbroker conformance`, which runs the conformance suite (compat-tests/) against any broker."""

@@ -1,0 +1,1 @@
+"""The commands about the installed package: its version, its manual and its C extension."""

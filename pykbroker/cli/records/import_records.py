@@ -1,0 +1,199 @@
+"""`pykbroker import`: write the records of a file to a topic. The file may come from `pykbroker export` or from other
+tools.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Iterator, Mapping
+
+from pykbroker.base.installation.collector import rare_collections
+from pykbroker.base.text.words import pluralize
+from pykbroker.cli.common.client_options import CLUSTER, Cluster
+from pykbroker.cli.common.command_tree import command
+from pykbroker.cli.common.options import argument, flag, option
+from pykbroker.cli.common.progress import Progress
+from pykbroker.cli.common.tables import print_rows
+from pykbroker.cli.records.produce import CODECS
+from pykbroker.tools.client.errors import CommandError, print_notice
+from pykbroker.tools.client.partial_import import read_tails, require_prefix, skip_imported
+from pykbroker.tools.client.record_files.atomic_files import is_stream
+from pykbroker.tools.client.record_files.byte_encodings import ENCODINGS
+from pykbroker.tools.client.record_files.csv_escapes import ESCAPES
+from pykbroker.tools.client.record_files.import_options import ImportOptions, MixedTopics
+from pykbroker.tools.client.record_files.import_source import read_source
+from pykbroker.tools.client.record_files.partitioning import (
+    AssignedChunk,
+    MissingPartition,
+    assign_partitions,
+)
+from pykbroker.tools.client.record_writer import RecordWriter
+from pykbroker.tools.client.retention import RetentionCheck, WouldExpire
+
+DUPLICATE_WARNING = "importing again could duplicate them"
+
+
+@command(
+    "pykbroker import orders.jsonl --topic orders",
+    "pykbroker import orders.parquet --topic copy --dry-run",
+    "pykbroker import customers.csv --topic customers --table --key-column id",
+    "pykbroker import backup/ --topic orders --resume",
+    "pykbroker import - --topic orders < orders.jsonl",
+)
+@rare_collections()
+def import_records(
+    source: str = argument("FILE|DIR"),
+    topic: str = option("NAME", "The topic to write to, which must exist."),
+    by_key: bool = flag("Partition the records by key instead of keeping the partitions in the file."),
+    table: bool = flag("Write each row of a CSV file as a JSON object, whatever its columns are."),
+    key_column: str | None = option("NAME", "The column that has each record's key. It implies --table."),
+    key_encoding: str | None = option("", "How the file writes keys. [detected]", choices=ENCODINGS),
+    value_encoding: str | None = option("", "How the file writes values. [detected]", choices=ENCODINGS),
+    header_encoding: str | None = option(
+        "", "How the file writes the values of headers. [detected]", choices=ENCODINGS
+    ),
+    csv_escape: str | None = option("", "What escapes a quote in CSV. [detected]", choices=ESCAPES),
+    append: bool = flag("Append to a topic that already has records."),
+    resume: bool = flag("Write only the records that an interrupted import did not write."),
+    allow_expired: bool = flag("Import records even if the topic's retention will delete them."),
+    compression: str = option("", "The codec for new batches.", shown_default="none", choices=CODECS),
+    dry_run: bool = flag("Only read the file and count its records."),
+    cluster: Cluster = CLUSTER,
+) -> None:
+    """Import records from a file into a topic.
+
+    FILE is JSON Lines, CSV, Parquet or a Kafka log segment. DIR contains segments, or the parts that Spark writes. `-`
+    reads JSON Lines or CSV from standard input.
+    """
+    if append and resume:
+        raise CommandError(
+            "--append writes the whole file, and --resume only the missing records; use only one", exit_code=2
+        )
+    is_pipe = source == "-" or is_stream(source)
+    if resume and is_pipe:
+        raise CommandError(
+            "--resume reads the file twice, so it cannot read standard input or a pipe", exit_code=2
+        )
+    is_table = table or key_column is not None
+    given = {"key": key_encoding, "value": value_encoding, "headers": header_encoding}
+    encodings = {field: encoding for field, encoding in given.items() if encoding}
+    if is_table and encodings:
+        raise CommandError("--table stores the cells as text, so it takes no encoding", exit_code=2)
+    options = ImportOptions(
+        is_table=is_table, key_column=key_column, encodings=encodings, csv_escape=csv_escape
+    )
+    writer = RecordWriter(cluster, topic, CODECS.index(compression))
+    tails = {} if append else read_tails(cluster, topic)
+    if tails and not resume and not dry_run:
+        if not is_pipe:
+            next(read_source(source, topic, options), None)  # Report an unreadable file first.
+        count = pluralize(sum(each.end for each in tails.values()), "record")
+        hint = "--resume writes only the missing records of this file, and --append writes all of them"
+        raise CommandError(f"topic {topic} already has {count}, and {DUPLICATE_WARNING}; {hint}")
+
+    retention = None if allow_expired else RetentionCheck.for_topic(cluster, topic)
+
+    def read_chunks(is_first_pass: bool, allows_outlines: bool = False) -> Iterator[AssignedChunk]:
+        options.allows_outlines = allows_outlines
+        chunks = assign_partitions(read_source(source, topic, options), writer.partitions, by_key, topic)
+        return check_retention(chunks, retention, topic) if retention and is_first_pass else chunks
+
+    if dry_run:
+        counts = Counter[int]()
+        for number, chunk in read_chunks(is_first_pass=True):
+            counts[number] += 0 if chunk.is_aborted else chunk.count
+        print_rows([{"partition": number, "records": counts[number]} for number in sorted(counts)], "table")
+        print_notice("Nothing was written.")
+        return
+    if not is_pipe:
+        needs_records = by_key or (retention is not None and retention.limits_size)
+        check_file(read_chunks(is_first_pass=True, allows_outlines=not needs_records))
+    if resume:
+        require_prefix(read_chunks(is_first_pass=False), tails, f"topic {topic}", source)
+    imported = {number: each.end for number, each in tails.items()}
+    write_chunks(
+        writer,
+        skip_imported(read_chunks(is_first_pass=is_pipe), imported),
+        topic,
+        None if append else imported,
+    )
+
+
+def check_retention(
+    chunks: Iterable[AssignedChunk], check: RetentionCheck, topic: str
+) -> Iterator[AssignedChunk]:
+    """Yield the chunks, but raise WouldExpire in place of one that the topic would not keep."""
+    for number, chunk in chunks:
+        try:
+            check.add(number, chunk)
+        except WouldExpire as error:
+            fix = (
+                f"run `pykbroker topic alter {topic} --set {error.setting}=-1` first, or give --allow-expired"
+            )
+            raise WouldExpire(f"{error}; {fix}", error.setting) from None
+        yield number, chunk
+
+
+def check_file(chunks: Iterable[AssignedChunk]) -> None:
+    """Read the whole file to check that it suits the topic, before anything is written."""
+    count = 0
+    with Progress() as progress:
+        try:
+            for _, chunk in chunks:
+                count += chunk.count
+                progress.update(f"{count:,} records checked")
+        except (MissingPartition, MixedTopics, WouldExpire):
+            raise
+        except CommandError:  # The records before a malformed one can still be written.
+            pass
+
+
+def write_chunks(
+    writer: RecordWriter, chunks: Iterable[AssignedChunk], topic: str, imported: Mapping[int, int] | None
+) -> None:
+    """Write the chunks, and report what differs from the file.
+
+    `imported` is the number of the file's records in each partition, or None when appending.
+    """
+    aborted, has_new_offsets, had_append_time = 0, False, False
+    can_resume, ends = imported is not None, Counter(imported)
+    try:
+        with Progress() as progress:
+            for number, chunk in chunks:
+                if chunk.is_aborted:
+                    aborted += chunk.count
+                    continue
+                offset = writer.write_chunk(number, chunk)
+                # If another producer has written too, the offsets no longer show how far the import got.
+                can_resume &= offset == ends[number]
+                ends[number] = offset + chunk.count
+                has_new_offsets |= chunk.offset not in (-1, offset)
+                had_append_time |= chunk.is_append_time
+                progress.update(f"{writer.written:,} records")
+    except BaseException:
+        if writer.written:
+            rest = "; run the same command with --resume to write the rest"
+            if not can_resume:
+                rest = (
+                    ""
+                    if imported is None
+                    else "; --resume will not work, because the topic has other records too"
+                )
+            sent = pluralize(writer.written, "record")
+            print_notice(f"The import is incomplete: {sent} written to {topic}{rest}.")
+        raise
+    print_notice(f"{pluralize(writer.written, 'record')} written to {topic}")
+    if aborted:
+        print_notice(f"{pluralize(aborted, 'record')} of aborted or open transactions skipped")
+    if has_new_offsets:
+        print_notice(
+            "The records have new offsets, so committed offsets from the original topic do not apply."
+        )
+    if writer.has_replaced_timestamps:
+        print_notice(
+            f"The broker replaced the timestamps, because {topic} has message.timestamp.type=LogAppendTime."
+        )
+    elif had_append_time:
+        print_notice(
+            "The timestamps are unchanged, but their type is now CreateTime instead of LogAppendTime."
+        )

@@ -1,0 +1,93 @@
+"""`pykbroker produce`: write one record for each argument or input line."""
+
+from __future__ import annotations
+
+import os
+import sys
+from collections.abc import Sequence
+from itertools import repeat
+
+from pykbroker.base.installation.collector import rare_collections
+from pykbroker.base.processes.standard_streams import stdin_reader
+from pykbroker.base.text.words import pluralize
+from pykbroker.cli.common.client_options import CLUSTER, Cluster, parse_pairs
+from pykbroker.cli.common.command_tree import command
+from pykbroker.cli.common.options import argument, option, options
+from pykbroker.cli.common.progress import Progress
+from pykbroker.cli.records.record_lines import LineFormat, line_blocks, to_unicode
+from pykbroker.cli.records.schema_options import SchemaOptions
+from pykbroker.tools.client.errors import CommandError, print_notice
+from pykbroker.tools.client.record_sender import ANY_PARTITION, RecordSender
+from pykbroker.tools.client.topic_lookup import require_topics
+from pykbroker.tools.client.topic_requests import auto_create_unless_typo
+
+CODECS = ("none", "gzip", "snappy", "lz4", "zstd")
+
+
+@command(
+    "pykbroker produce orders 'a book'",
+    "pykbroker produce orders < orders.txt",
+    "echo '42:a book' | pykbroker produce orders --key-separator :",
+    "pykbroker produce orders 'a book' --key 42 --header source=shop",
+    """pykbroker produce orders '{"id": 7}' --schema-registry http://127.0.0.1:8081""",
+)
+@rare_collections()
+def produce(
+    topic: str = argument(),
+    values: tuple[str, ...] = argument("[VALUE]..."),
+    key: str | None = option("", "The key of all records."),
+    key_separator: str | None = option("TEXT", "Separates the key from the value in each line."),
+    headers: tuple[str, ...] = option("--header NAME=VALUE", "A header of all records; may be repeated."),
+    null: str | None = option("TEXT", "Write this value as null: a tombstone in a compacted topic."),
+    partition: int | None = option("N", "The partition of all records. [chosen by the key]", minimum=0),
+    compression: str = option("", shown_default="none", choices=CODECS),
+    schemas: SchemaOptions = options(SchemaOptions),
+    cluster: Cluster = CLUSTER,
+) -> None:
+    """Write each VALUE, or each input line, to a topic."""
+    if key is not None and key_separator is not None:
+        raise CommandError(
+            "--key sets one key for all records, and --key-separator reads a key from each line; use only one",
+            2,
+        )
+    unit = "value" if values else "line"
+    line_format = LineFormat(
+        unit,
+        None if key is None else os.fsencode(key),
+        os.fsencode(key_separator or ""),
+        None if null is None else os.fsencode(null),
+        [(to_unicode(name), os.fsencode(value)) for name, value in parse_pairs("--header", headers)],
+        *schemas.serializers(topic, has_keys=key is not None or bool(key_separator)),
+    )
+    auto_create_unless_typo(cluster, topic)
+    (metadata,) = require_topics(cluster, [topic])
+    partitions = sorted(each.partition_index for each in metadata.partitions)
+    if partition is not None and partition not in partitions:
+        raise CommandError(f"topic {topic} has no partition {partition}; it has {partitions}")
+    target = ANY_PARTITION if partition is None else partition
+    settings = {"compression.type": compression}
+    with RecordSender(cluster, topic, settings, unit) as sender, Progress() as progress:
+        if values:
+            for number, value in enumerate(values, 1):
+                sender.send(number, line_format.record(os.fsencode(value), number), target)
+        else:
+            if sys.stdin.isatty():
+                print_notice("Each line becomes a record. Press Ctrl-D to finish.")
+            for first_number, lines in line_blocks(stdin_reader(sender.poll)):
+                send_lines(sender, line_format, first_number, lines, target)
+                sender.poll()
+                progress.update(f"{sender.written:,} records")
+    print_notice(f"{pluralize(sender.written, 'record')} written to {topic}")
+
+
+def send_lines(
+    sender: RecordSender, line_format: LineFormat, first_number: int, lines: Sequence[bytes], partition: int
+) -> None:
+    if line_format.is_verbatim:
+        sender.send_all(
+            first_number, zip(repeat(line_format.key), lines, repeat(line_format.headers)), partition
+        )
+        return
+    for number, line in enumerate(lines, first_number):
+        if not line_format.skips(line):
+            sender.send(number, line_format.record(line, number), partition)

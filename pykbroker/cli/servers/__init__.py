@@ -1,0 +1,1 @@
+"""The commands that run one server, and those that prepare its settings. assembly/ runs the nodes."""
