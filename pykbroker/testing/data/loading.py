@@ -28,7 +28,7 @@ from pykbroker.tools.client.record_files.segment_files import LOG_DIRECTORY, seg
 
 if TYPE_CHECKING:
     from pykbroker.assembly.broker import Broker as Server
-    from pykbroker.testing.data_api import DataApi
+    from pykbroker.testing.data.record_methods import RecordMethods
 
 RECORD_FILE = re.compile(r"(.+)\.(?:jsonl?|ndjson|csv|tsv|txt|parquet)", re.IGNORECASE)
 NOT_DATA = re.compile(r"[._].*|README.*", re.IGNORECASE)
@@ -92,7 +92,7 @@ def read_sources(sources: Sequence[Source], now_ms: int, form: RecordForm) -> li
     return [TopicRecords(topic, chunks, now_ms, form.partitioner) for topic, chunks in by_topic.items()]
 
 
-def write_records(api: DataApi, records: TopicRecords) -> None:
+def write_records(api: RecordMethods, records: TopicRecords) -> None:
     """Append the records, and create their topic if it is missing.
 
     Raises:
@@ -123,7 +123,7 @@ def write_records(api: DataApi, records: TopicRecords) -> None:
         raise
 
 
-def keep_old_records(api: DataApi, topic: contents.Topic, records: TopicRecords) -> None:
+def keep_old_records(api: RecordMethods, topic: contents.Topic, records: TopicRecords) -> None:
     """Turn retention off for past timestamps. Raise CommandError if the topic's own setting would delete the records."""
     timestamps = (record.timestamp for chunk in records.chunks for record in chunk.decode())
     age_ms = records.read_ms - min((each for each in timestamps if each >= 0), default=records.read_ms)
@@ -204,7 +204,7 @@ def folder_topics(folder: str) -> Iterator[tuple[str, str]]:
             )
 
 
-def load_at_startup(api: DataApi, topics: Sequence[TopicRecords], is_persistent: bool) -> None:
+def load_at_startup(api: RecordMethods, topics: Sequence[TopicRecords], is_persistent: bool) -> None:
     """Write the records of --records. With a data directory, skip the topics that have records. Raise StartError."""
     for records in topics:
         try:
@@ -219,7 +219,7 @@ def load_at_startup(api: DataApi, topics: Sequence[TopicRecords], is_persistent:
             raise StartError(f"--records: cannot load {records.topic}: {error}", ExitCode.DATAERR) from None
 
 
-def count_stored(api: DataApi, name: str) -> int:
+def count_stored(api: RecordMethods, name: str) -> int:
     """Return the number of offsets that a topic's logs span, which is 0 for a missing topic."""
 
     async def span(server: Server, index: int) -> int:
