@@ -34,7 +34,7 @@ FOLDERS = {
     "tests/deployment": SLOW,
     "tests/repository": SLOW,
     "tests/conformance_suite": SLOW,
-    "tests/program_tests": SLOW,
+    "tests/development_tools": SLOW,
     "compat-tests/cases": SLOW,
     "compat-tests/clients": SLOW,
 }

@@ -1,6 +1,6 @@
 """When the broker is reset, and what the fixtures say about it, with stock clients.
 
-tests/program_tests/test_fixture_suites.py covers the combinations of scopes, orders and markers.
+tests/development_tools/test_fixture_suites.py covers the combinations of scopes, orders and markers.
 """
 
 import pytest
