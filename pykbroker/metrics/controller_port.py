@@ -52,7 +52,7 @@ class ControllerMetrics(MetricsEndpoint):
         status = await self._leader_status()
         return [
             *health.quorum_problems(status),
-            *health.voter_notices(status, [each.id for each in self._voters()]),
+            *health.voter_notices(status, tuple(each.id for each in self._voters())),
         ]
 
     async def find_own_problems(self) -> list[str]:

@@ -6,7 +6,7 @@ fails only on the nodes that could not take over from another one, so Kubernetes
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
 import trio
@@ -19,7 +19,7 @@ from pykbroker.server.partitions.damaged_replicas import REPAIR
 from pykbroker.server.partitions.roles import Role
 from pykbroker.server.peers.control_requests import API_VERSIONS
 from zk.data import KeeperState
-from zk.ensemble.change_rules import format_ids
+from zk.ensemble.node_ids import NodeIds, format_ids
 
 if TYPE_CHECKING:
     from pykbroker.api.services import Services
@@ -176,15 +176,14 @@ def quorum_problems(leader_status: QuorumStatus | NoLeader, only_voter: int | No
             yield f"{name} is not in sync with the quorum's leader"
 
 
-def voter_notices(
-    leader_status: QuorumStatus | NoLeader, own_voters: Sequence[int | None]
-) -> Iterator[Notice]:
+def voter_notices(leader_status: QuorumStatus | NoLeader, own_voters: NodeIds) -> Iterator[Notice]:
     """Report the pending changes of the voters, and that this node uses another list than the quorum."""
     yield from map(Notice, leader_status.pending_changes)
     if isinstance(leader_status, NoLeader):
         return
     in_force = [each.node_id for each in leader_status.voters]
-    if None not in own_voters and UNKNOWN not in in_force and {*own_voters} != {*in_force}:
+    all_ids_are_known = None not in own_voters and UNKNOWN not in in_force
+    if all_ids_are_known and {*own_voters} != {*in_force}:
         yield Notice(
             f"This node uses the voters {format_ids(own_voters)}, but the quorum has {format_ids(in_force)}"
         )

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 from pykbroker.metrics.exposition import Family, gauge, labels
 from pykbroker.server.cluster.quorum_status import LEADER, QuorumStatus
-from zk.ensemble.change_rules import format_ids
+from zk.ensemble.node_ids import format_ids, is_addresses_only
 
 if TYPE_CHECKING:
     from pykbroker.base.machine.world import World
@@ -57,9 +57,10 @@ def quorum_metrics(status: QuorumStatus) -> Iterator[Family]:
         f"{name}_high_watermark", "End of the committed part of the metadata log.", status.committed_zxid + 1
     )
     yield gauge(f"{name}_log_end_offset", "End of the voter's metadata log.", status.last_zxid + 1)
-    if (change := status.change) is not None and None not in change.target:
+    change = status.change
+    if change is not None and not is_addresses_only(change.target):
         lists = labels(
-            voters=format_ids(change.previous or change.target),
+            voters=format_ids(change.previous if change.is_pending else change.target),
             pending_voters=format_ids(change.target if change.is_pending else ()),
             waiting_for=format_ids(change.waiting_for if change.is_pending else ()),
         )

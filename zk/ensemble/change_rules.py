@@ -2,8 +2,8 @@
 
 A voter *runs* one list of voters at a time, and talks only to voters that run the same (identity.py). It remembers the list
 in which it was last *admitted* as a full member (quorum.py), its `member_of`. Its log has a *recorded* list, which a leader
-writes when all voters follow it, and before it admits any of them (voter_set.py). A list is a tuple of node IDs by position.
-An ID is None where the settings give only an address.
+writes when all voters follow it, and before it admits any of them (voter_set.py). A list is a tuple of node IDs by position,
+and node_ids.py names its special cases.
 
 A voter may switch to another list at any time between two terms, and may go back, as long as these rules hold:
 
@@ -14,6 +14,8 @@ A voter may switch to another list at any time between two terms, and may go bac
 3. More than half of the previous voters remain, with their data. So all voters of the new list overlap every majority of the
    previous one, and have its last commit. Half would not do, because each half could form a quorum with a list of its own.
    An emptied voter does not count, because it may have been the only remaining one with a commit.
+   Exception: once a majority of the new list has been admitted in it, the change is over, and this rule no longer applies.
+   That majority has the last commit, so a voter that missed its admission blocks nothing, even if others lose their data.
 
 Example: 1,2,3 becomes 1,2,4. The nodes 1 and 2 switch, which leaves node 3 without a majority. If node 4 does not come, they
 go back and are full members again. If it comes, all three accept a new epoch and log the record. From then on, 1 and 2
@@ -28,11 +30,14 @@ can pass with four nodes, and lose commits with five.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
+from typing import Final
 
+from zk.ensemble.node_ids import NO_DATA, NO_RECORD, NodeIds, format_ids, is_addresses_only
 from zk.ensemble.quorum import is_majority
 
-NodeIds = tuple[int | None, ...]
+MAY_CHOOSE: Final = None
+"""The result of `required_voters` for a voter that no record binds."""
 
 # The start of each description of a pending change, by which `kafka-metadata-quorum` recognizes it.
 PENDING_CHANGE = "The change of the voters"
@@ -53,13 +58,13 @@ def is_full_member(member_of: object, running: object) -> bool:
 
 
 def required_voters(node_id: int, member_of: NodeIds, recorded: NodeIds, running: NodeIds) -> NodeIds | None:
-    """Rule 2: return the list that a voter must run, or None if it may choose.
+    """Rule 2: return the list that a voter must run, or MAY_CHOOSE.
 
     A former voter that joins again first receives a snapshot whose record lacks it. It stays in the list that it is joining.
-    After a restart, `running` is empty, and so is the result: the voter no longer knows that list, and must run none.
+    After a restart, `running` is NOT_RUNNING, and so is the result: the voter has forgotten that list, and must run none.
     """
-    if not member_of or not recorded or recorded == member_of:
-        return None
+    if member_of == NO_DATA or recorded in (NO_RECORD, member_of):
+        return MAY_CHOOSE
     return recorded if node_id in recorded else running
 
 
@@ -67,22 +72,26 @@ def find_unsafe_change(voters: NodeIds, member_of: Mapping[int, NodeIds]) -> str
     """Rule 3: return why `voters` could lack a commit of the voters before them, or None.
 
     Args:
-        member_of: By node ID, for as many voters as have reported it. It is empty for a voter without data. A voter that has
-            not reported it, or whose ID is unknown, is assumed to remain with its data.
+        voters: The new list. A voter whose ID is still unknown is assumed to be one of the previous voters.
+        member_of: By node ID, the list in which each voter was last admitted, or NO_DATA. A voter that has not reported its
+            list has no entry, and is assumed to have its data.
     """
-    # The change is over. A single member would not show that, because it may be a former voter of a list that has returned.
-    if is_majority(sum(each == voters for each in member_of.values()), len(voters)):
+    # A single member would not show that the change is over, because it may be a former voter of a list that has returned.
+    admitted_count = sum(each == voters for each in member_of.values())
+    is_change_over = is_majority(admitted_count, len(voters))
+    if is_change_over:
         return None
 
-    without_data = sorted(each for each, admitted in member_of.items() if admitted == () and each in voters)
+    without_data = [each for each in sorted(member_of) if member_of[each] == NO_DATA and each in voters]
+    unknown_id_count = voters.count(None)
     for node_id, previous in sorted(member_of.items()):
-        if not previous or previous == voters:
+        if previous in (NO_DATA, voters):
             continue
-        if None in previous:
+        if is_addresses_only(previous):
             remaining = len(voters)
             emptied = []
         else:
-            remaining = len({*previous} & {*voters}) + voters.count(None)
+            remaining = len({*previous} & {*voters}) + unknown_id_count
             emptied = [each for each in without_data if each in previous]
         if is_majority(remaining - len(emptied), len(previous)):
             continue
@@ -95,12 +104,3 @@ def find_unsafe_change(voters: NodeIds, member_of: Mapping[int, NodeIds]) -> str
             f" their data, but {', and '.join(losses)} (INCONSISTENT_VOTER_SET)"
         )
     return None
-
-
-def parse_ids(decoded: Iterable[int | None]) -> NodeIds:
-    """Convert a JSON array of node IDs, or raise ValueError, TypeError or OverflowError."""
-    return tuple(None if each is None else int(each) for each in decoded)
-
-
-def format_ids(node_ids: Iterable[int | None]) -> str:
-    return ",".join("?" if each is None else str(each) for each in node_ids)

@@ -20,7 +20,8 @@ import logging
 from collections.abc import Callable, Iterable
 from typing import NamedTuple
 
-from zk.ensemble.change_rules import RECOVER, TAKE_BACK, NodeIds, find_unsafe_change, format_ids, parse_ids
+from zk.ensemble.change_rules import RECOVER, TAKE_BACK, find_unsafe_change
+from zk.ensemble.node_ids import NO_DATA, NodeIds, format_ids, is_addresses_only, parse_ids
 from zk.ensemble.packets import ProtocolError
 from zk.ensemble.peer_log import RateLimitedLog
 from zk.ensemble.voter_set import VoterKey, VoterSet, optional_text
@@ -43,7 +44,7 @@ class PeerIdentity(NamedTuple):
         is_member: It is a full member, and not provisional.
         recorded: The voter set in its metadata. Peers receive it without the addresses.
         addresses: The addresses of all voters in its settings, by position. Peers do not receive them.
-        member_of: The voters among which it was last admitted, or () if it has no data.
+        member_of: The voters among which it was last admitted, or NO_DATA.
     """
 
     server_id: int
@@ -55,7 +56,7 @@ class PeerIdentity(NamedTuple):
     is_member: bool = False
     recorded: VoterSet | None = None
     addresses: tuple[str, ...] = ()
-    member_of: NodeIds = ()
+    member_of: NodeIds = NO_DATA
 
     @property
     def key(self) -> VoterKey:
@@ -65,7 +66,7 @@ class PeerIdentity(NamedTuple):
     def is_between_lists(self) -> bool:
         """Whether it has the record of the voters that it runs, but was last admitted with others."""
         has_record = self.recorded is not None and self.recorded.node_ids == self.voters
-        return has_record and self.member_of not in ((), self.voters)
+        return has_record and self.member_of not in (NO_DATA, self.voters)
 
     def encode(self) -> str:
         fields = self._asdict()
@@ -121,8 +122,7 @@ def find_mismatch(
             f"its cluster ID is {peer.cluster_id}, but this node's is {own.cluster_id} (INCONSISTENT_CLUSTER_ID);"
             " one of the two has the wrong data directory or cluster ID"
         )
-    ids_are_known = None not in own.voters and None not in peer.voters
-    if len(own.voters) != len(peer.voters) or (ids_are_known and own.voters != peer.voters):
+    if len(own.voters) != len(peer.voters) or _has_other_ids(own, peer):
         is_expected = _may_be_changing(own, peer)
         advice = (
             "that is expected while the voters change"
@@ -156,13 +156,20 @@ def _is_of_another_cluster(own: PeerIdentity, peer: PeerIdentity) -> bool:
     return bool(own.cluster_id and peer.cluster_id and own.cluster_id != peer.cluster_id)
 
 
+def _has_other_ids(own: PeerIdentity, peer: PeerIdentity) -> bool:
+    """Return whether the settings of both nodes give the voters' node IDs, and these differ."""
+    if is_addresses_only(own.voters) or is_addresses_only(peer.voters):
+        return False
+    return own.voters != peer.voters
+
+
 def _may_be_changing(own: PeerIdentity, peer: PeerIdentity) -> bool:
     """Return whether two nodes may have different lists because one of them is joining or has left an existing quorum.
 
     Such a node warns by itself if that lasts: about its pending change, or that it has no leader.
     """
-    has_other_ids = own.voters != peer.voters and None not in (*own.voters, *peer.voters)
-    return has_other_ids and bool(own.member_of or peer.member_of) and not _is_of_another_cluster(own, peer)
+    either_has_data = own.member_of != NO_DATA or peer.member_of != NO_DATA
+    return _has_other_ids(own, peer) and either_has_data and not _is_of_another_cluster(own, peer)
 
 
 def _has_position(own: PeerIdentity, peer: PeerIdentity, server_id: int) -> bool:
@@ -178,7 +185,7 @@ def _has_position(own: PeerIdentity, peer: PeerIdentity, server_id: int) -> bool
 
 
 def _describe(voters: NodeIds) -> str:
-    return f"{len(voters)} voters" if None in voters else f"the voters {format_ids(voters)}"
+    return f"{len(voters)} voters" if is_addresses_only(voters) else f"the voters {format_ids(voters)}"
 
 
 def _describe_position(own: PeerIdentity, server_id: int) -> str:
@@ -288,7 +295,7 @@ class PeerVerifier:
             )
         if 1 <= peer.server_id <= len(own.voters):
             self._node_ids[peer.server_id] = peer.node_id
-        if None not in own.voters or own.recorded is None or not own.member_of:
+        if not is_addresses_only(own.voters) or own.recorded is None or own.member_of == NO_DATA:
             return None
 
         # The settings give only addresses, so compare the nodes that have connected with the recorded ones.
@@ -305,8 +312,13 @@ class PeerVerifier:
         Raises:
             IdentityMismatch: The voters could lack a commit of the voters before them.
         """
-        if self._own is None or None in (own := self._own()).voters:
+        if self._own is None:
             return
+        own = self._own()
+        # `_find_conflict` has checked such a list as each peer connected.
+        if is_addresses_only(own.voters):
+            return
+
         voters = [own, *(PeerIdentity.decode(each) for each in identities if each is not None)]
         if reason := find_unsafe_change(own.voters, {each.node_id: each.member_of for each in voters}):
             advice = RECOVER if any(each.is_between_lists for each in voters) else TAKE_BACK

@@ -36,6 +36,7 @@ if TYPE_CHECKING:
     from pykbroker.config.broker import BrokerConfig
     from pykbroker.config.kraft_quorum import QuorumPlan
     from pykbroker.server.cluster.controller_network import ControllerNetwork
+    from zk.ensemble.node_ids import NodeIds
     from zk.server import Limits, Server
 
 # The part of the store's disk reserve that does not depend on the size of the metadata (zk/storage.py).
@@ -64,9 +65,9 @@ class BrokerStore:
         """Whether the broker has been without the store for so long that its session may have expired."""
         return False
 
-    def voter_ids(self) -> list[int | None]:
+    def voter_ids(self) -> NodeIds:
         """Return the node ID of each voter, or None for one whose ID this node does not know."""
-        return [] if self.quorum is None else [each.id for each in self.quorum.voters]
+        return () if self.quorum is None else tuple(each.id for each in self.quorum.voters)
 
     def voter_status(self) -> QuorumStatus | None:
         """Return this node's view of the quorum, or None if it is not a voter."""

@@ -20,8 +20,9 @@ import trio
 from pykbroker.base.text.addresses import split_address
 from pykbroker.config.kraft_quorum import Voter
 from pykbroker.server.cluster.shared_query import SharedQuery
-from zk.ensemble.change_rules import PENDING_CHANGE, NodeIds, format_ids, parse_ids
+from zk.ensemble.change_rules import PENDING_CHANGE
 from zk.ensemble.identity import UNSUPPORTED_PEER
+from zk.ensemble.node_ids import NO_CHANGE, NodeIds, format_ids, parse_ids
 from zk.ensemble.peer_log import describe
 from zk.ensemble.voter_set import optional_text
 
@@ -72,9 +73,9 @@ class ChangeStatus(NamedTuple):
     """A voter's part in a change of the voters (voter_change.py).
 
     Attributes:
-        member_of: The voters among which it was last admitted, or () if it has no data.
+        member_of: The voters among which it was last admitted, or NO_DATA.
         target: The list that it runs, or will switch to.
-        previous: The list that `target` replaces, or () if no change is pending.
+        previous: The list that `target` replaces, or NO_CHANGE.
         is_bound: It has logged a record that keeps it from going back.
         is_ready: It has found nothing that keeps the voters of `target` from switching.
         waiting_for: The nodes that keep them from it.
@@ -85,7 +86,7 @@ class ChangeStatus(NamedTuple):
     node_id: int
     member_of: NodeIds
     target: NodeIds
-    previous: NodeIds = ()
+    previous: NodeIds = NO_CHANGE
     is_bound: bool = False
     is_ready: bool = False
     waiting_for: NodeIds = ()
@@ -108,7 +109,7 @@ class ChangeStatus(NamedTuple):
 
     @property
     def is_pending(self) -> bool:
-        return bool(self.previous)
+        return self.previous != NO_CHANGE
 
     def describe(self) -> str:
         state = "recorded, and must be completed" if self.is_bound else "pending"

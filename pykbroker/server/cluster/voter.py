@@ -39,7 +39,13 @@ from pykbroker.server.cluster.quorum_status import (
 from pykbroker.server.cluster.recovery_progress import start_after_restore
 from pykbroker.server.cluster.voter_change import VoterChange
 from pykbroker.server.cluster.voter_clocks import latest_voter_time_ms
-from pykbroker.server.cluster.voter_membership import Membership, check_start, ids_of, member_of
+from pykbroker.server.cluster.voter_membership import (
+    check_start,
+    format_earlier_membership,
+    format_membership,
+    ids_of,
+    member_of,
+)
 from zk.ensemble.config import EnsembleConfig, ServerAddress, Timeouts
 from zk.ensemble.directory_id import DirectoryId
 from zk.ensemble.identity import PeerIdentity
@@ -62,6 +68,7 @@ if TYPE_CHECKING:
     from pykbroker.config.broker import BrokerConfig
     from pykbroker.config.kraft_quorum import Voter
     from pykbroker.server.cluster.controller_network import ControllerNetwork
+    from zk.ensemble.node_ids import NodeIds
     from zk.ensemble.servers import QuorumServer
     from zk.tree import Tree
 
@@ -108,7 +115,7 @@ class QuorumVoter:
         self._world = world
         self._expected_cluster_id = cluster_id
         self._node_id = config.integer("broker.id")
-        self.replica = self._open_replica(directory, Membership.among(self._node_id, plan.voters))
+        self.replica = self._open_replica(directory, plan.voters)
         try:
             check_start(self._node_id, plan.voters, self.replica)
             check_configured_cluster_id(config, committed_cluster_id(self.replica.database.tree), directory)
@@ -145,10 +152,10 @@ class QuorumVoter:
         """Prepare the replica for the list to run next. No peer may be running."""
         voters = self._change.voters = self._change.choose()
         if voters != self.voters:
-            self.replica.switch_membership(Membership.among(self._node_id, voters).encode())
+            self.replica.switch_membership(format_membership(self._node_id, voters))
             self._participation = Participation(voters, ids_of(voters).index(self._node_id) + 1)
 
-    def _open_replica(self, directory: str, membership: Membership) -> Replica:
+    def _open_replica(self, directory: str, voters: tuple[Voter, ...]) -> Replica:
         try:
             with open_errors(directory):
                 open_own = partial(open_database, directory, self._world, "always")
@@ -156,8 +163,8 @@ class QuorumVoter:
                 return Replica(
                     files,
                     open_own,
-                    membership=membership.encode(),
-                    earlier_membership=membership._replace(addresses=()).encode(),
+                    membership=format_membership(self._node_id, voters),
+                    earlier_membership=format_earlier_membership(self._node_id, voters),
                     directory_id=DirectoryId(
                         files, directory, files.fingerprint, self._world.clock.random_bytes
                     ),
@@ -360,8 +367,8 @@ class VoterStore(EnsembleStore):
         self.voter = voter
         self._threads = threads
 
-    def voter_ids(self) -> list[int | None]:
-        return [None if each.node_id == UNKNOWN else each.node_id for each in self.voter.known_voters()]
+    def voter_ids(self) -> NodeIds:
+        return tuple(None if each.node_id == UNKNOWN else each.node_id for each in self.voter.known_voters())
 
     def voter_status(self) -> QuorumStatus:
         return self.voter.status()

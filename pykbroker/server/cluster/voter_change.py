@@ -32,13 +32,15 @@ from pykbroker.base.program_log import get_logger
 from pykbroker.config.kraft_quorum import VOTERS, QuorumPlan, Voter
 from pykbroker.server.cluster.quorum_status import ChangeStatus, QuorumStatus, request_status
 from pykbroker.server.cluster.voter_membership import ids_of, member_of, recorded_voters
-from zk.ensemble.change_rules import (
-    RECOVER,
-    TAKE_BACK,
+from zk.ensemble.change_rules import MAY_CHOOSE, RECOVER, TAKE_BACK, find_unsafe_change, required_voters
+from zk.ensemble.node_ids import (
+    NO_CHANGE,
+    NO_DATA,
+    NO_RECORD,
+    NOT_RUNNING,
     NodeIds,
-    find_unsafe_change,
     format_ids,
-    required_voters,
+    is_addresses_only,
 )
 from zk.ensemble.peer_log import RateLimitedLog
 
@@ -79,12 +81,12 @@ class VoterChange:
         # Two logs, so that a line at level INFO does not suppress the same line as a warning.
         self._log_info = RateLimitedLog(logger).info
         self._log_warning = RateLimitedLog(logger).warning
-        self._switching_from: NodeIds | None = None
+        self._switching_from: NodeIds | None = None  # None outside an attempt to switch.
         self._attempt_started_at = -math.inf
         self._failed_attempts = 0
         self._pending_since = math.inf
         self._fast_until = -math.inf
-        self.voters: tuple[Voter, ...] = ()
+        self.voters: tuple[Voter, ...] = NOT_RUNNING
         self.voters = self.choose()
         self.status = self._new_status()._replace(obstacle="its first poll is outstanding")
 
@@ -95,13 +97,13 @@ class VoterChange:
         admitted = member_of(self._replica)
         recorded = recorded_voters(self._replica, self._configured)
         required = required_voters(self._node_id, admitted, ids_of(recorded), ids_of(self.voters))
-        if required is not None:
+        if required is not MAY_CHOOSE:
             chosen = recorded if required == ids_of(recorded) else self.voters
         elif self._is_pending() and admitted != self._switching_from:
             chosen = recorded
-        elif admitted and not recorded:
+        elif admitted != NO_DATA and recorded == NO_RECORD:
             # Without a record, the voter could not go back. So only a restart changes its list.
-            chosen = self.voters or self._configured
+            chosen = self._configured if self.voters == NOT_RUNNING else self.voters
         else:
             chosen = self._configured
         return self.voters if ids_of(chosen) == ids_of(self.voters) else chosen
@@ -116,7 +118,7 @@ class VoterChange:
         """Return whether the settings have a new list, and the voter can still keep its previous one."""
         admitted = member_of(self._replica)
         recorded = ids_of(recorded_voters(self._replica, self._configured))
-        return bool(admitted) and admitted == recorded and admitted != ids_of(self._configured)
+        return admitted != NO_DATA and admitted == recorded and admitted != ids_of(self._configured)
 
     def _target(self) -> tuple[Voter, ...]:
         return self._configured if self._is_pending() else self.voters
@@ -125,19 +127,19 @@ class VoterChange:
         """Return what the voter knows without a poll."""
         admitted = member_of(self._replica)
         target = ids_of(self._target())
-        is_changing = admitted not in ((), target) and None not in target
+        is_changing = admitted not in (NO_DATA, target) and not is_addresses_only(target)
         return ChangeStatus(
             node_id=self._node_id,
             member_of=admitted,
             target=target,
-            previous=admitted if is_changing else (),
+            previous=admitted if is_changing else NO_CHANGE,
             is_bound=is_changing and not self._is_pending(),
             cluster_id=self._cluster_id(),
         )
 
     async def wait_for_switch(self, connect: Connect, has_leader: Callable[[], bool]) -> None:
         """Follow the settings and poll the other voters, until this voter must run another list."""
-        if None in ids_of(self._configured):
+        if is_addresses_only(ids_of(self._configured)):
             await trio.sleep_forever()
         while not self.must_switch():
             is_fast = self._switching_from is not None or trio.current_time() < self._fast_until
@@ -295,8 +297,8 @@ def evaluate_poll(
                 obstacles[voter.id] = f"node {voter.id} {verb} the voters {format_ids(peer.target)}"
 
     # A new voter learns from the others that it is part of a change, and not of a new cluster.
-    earlier_lists = [each.member_of for each in (own, *peers) if each.member_of not in ((), own.target)]
-    own = own._replace(previous=next(iter(earlier_lists), ()))
+    earlier_lists = [each.member_of for each in (own, *peers) if each.member_of not in (NO_DATA, own.target)]
+    own = own._replace(previous=earlier_lists[0] if earlier_lists else NO_CHANGE)
     if obstacles:
         return own._replace(waiting_for=tuple(obstacles), obstacle="; ".join(obstacles.values()))
 

@@ -183,7 +183,7 @@ async def test_leader_releases_the_eligible_replica_before_it_commits_alone(clus
 )
 async def test_voters_that_are_configured_by_address_know_their_node_ids(cluster: VotingCluster) -> None:
     """The controller needs them to recognize that the whole cluster is stopping."""
-    assert [each.metadata_store.voter_ids() for each in cluster.brokers.values()] == [[0, 1, 2]] * 3
+    assert [each.metadata_store.voter_ids() for each in cluster.brokers.values()] == [(0, 1, 2)] * 3
 
 
 @pytest.mark.parametrize("missing", range(3))

@@ -12,7 +12,8 @@ namespace {
 
 constexpr int MAX_NODES = 5;
 using Set = int;  // A set of nodes, with one bit for each.
-constexpr Set UNKNOWN = -1;
+constexpr Set MAY_CHOOSE = -1;
+constexpr Set NOT_REPORTED = -1;
 
 int size;  // The number of nodes.
 
@@ -141,8 +142,8 @@ const char* const VIOLATION = "elect a leader that lacks a committed write";
 
 bool may_run(const Node& node, int id, Set voters) {
   Set required = required_voters({id, node.member_of, node.recorded, node.joining});
-  if (required != UNKNOWN) return required == voters;
-  Arguments own_view = {voters, UNKNOWN, UNKNOWN, UNKNOWN, UNKNOWN, UNKNOWN};
+  if (required != MAY_CHOOSE) return required == voters;
+  Arguments own_view = {voters, NOT_REPORTED, NOT_REPORTED, NOT_REPORTED, NOT_REPORTED, NOT_REPORTED};
   own_view[1 + id] = node.member_of;
   return !is_unsafe_change(own_view);
 }
@@ -204,7 +205,7 @@ void end_term(const State& state, Set voters, int leader, Set present, const std
 template <class Visit>
 void run_terms(const State& state, Set voters, Visit visit) {
   Set present = 0, full = 0, with_data = 0;
-  Arguments reported = {voters, UNKNOWN, UNKNOWN, UNKNOWN, UNKNOWN, UNKNOWN};
+  Arguments reported = {voters, NOT_REPORTED, NOT_REPORTED, NOT_REPORTED, NOT_REPORTED, NOT_REPORTED};
   for_each_node(voters, [&](int n) {
     const Node& node = state.nodes[n];
     if (!may_run(node, n, voters)) return;

@@ -20,7 +20,9 @@ from typing import NamedTuple
 
 from zk.ensemble import change_rules, quorum
 
-UNKNOWN = -1
+# Lists cross to C++ as bit sets, in which 0 is the empty list. These two cases are no lists.
+MAY_CHOOSE = -1
+NOT_REPORTED = -1
 Callback = ctypes.CFUNCTYPE(ctypes.c_int, ctypes.POINTER(ctypes.c_int))
 
 
@@ -43,11 +45,11 @@ def is_full_member(member_of, running, *_):
 
 def required_voters(node, member_of, recorded, running, *_):
     required = change_rules.required_voters(node, node_ids(member_of), node_ids(recorded), node_ids(running))
-    return UNKNOWN if required is None else sum(1 << each for each in required)
+    return MAY_CHOOSE if required is change_rules.MAY_CHOOSE else sum(1 << each for each in required)
 
 
 def is_unsafe_change(voters, *reported):
-    member_of = {node: node_ids(bits) for node, bits in enumerate(reported) if bits != UNKNOWN}
+    member_of = {node: node_ids(bits) for node, bits in enumerate(reported) if bits != NOT_REPORTED}
     return change_rules.find_unsafe_change(node_ids(voters), member_of) is not None
 
 

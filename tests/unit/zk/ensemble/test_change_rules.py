@@ -7,8 +7,9 @@ import pytest
 from pykbroker.testing.simulated.disk import MemoryDisk
 from tests.support.zk.simulated_ensemble import replica_on
 from zk.database import Database
-from zk.ensemble.change_rules import find_unsafe_change, required_voters
+from zk.ensemble.change_rules import MAY_CHOOSE, find_unsafe_change, required_voters
 from zk.ensemble.identity import IdentityMismatch, PeerIdentity, PeerVerifier
+from zk.ensemble.node_ids import NO_DATA, NO_RECORD, NOT_RUNNING
 from zk.ensemble.voter_set import VoterKey, VoterSet
 
 OLD = 1, 2, 3
@@ -19,12 +20,12 @@ ADDRESSES = None, None, None
 @pytest.mark.parametrize(
     ("node_id", "member_of", "recorded", "running", "required"),
     [
-        (1, OLD, OLD, NEW, None),
+        (1, OLD, OLD, NEW, MAY_CHOOSE),
         (1, OLD, NEW, OLD, NEW),
-        (1, OLD, (), OLD, None),
-        (4, (), OLD, NEW, None),
+        (1, OLD, NO_RECORD, OLD, MAY_CHOOSE),
+        (4, NO_DATA, OLD, NEW, MAY_CHOOSE),
         (3, OLD, NEW, (1, 2, 3, 4), (1, 2, 3, 4)),
-        (3, OLD, NEW, (), ()),
+        (3, OLD, NEW, NOT_RUNNING, NOT_RUNNING),
     ],
 )
 def test_record_of_another_list_binds_a_voter_with_data(node_id, member_of, recorded, running, required):
@@ -34,13 +35,13 @@ def test_record_of_another_list_binds_a_voter_with_data(node_id, member_of, reco
 @pytest.mark.parametrize(
     ("voters", "member_of"),
     [
-        (NEW, {1: OLD, 2: OLD, 4: ()}),
-        (NEW, {1: OLD, 2: None}),
-        (OLD, {1: OLD, 2: (), 3: ()}),
-        (OLD, {1: (), 2: (), 3: ()}),
+        (NEW, {1: OLD, 2: OLD, 4: NO_DATA}),
+        (NEW, {1: OLD}),
+        (OLD, {1: OLD, 2: NO_DATA, 3: NO_DATA}),
+        (OLD, {1: NO_DATA, 2: NO_DATA, 3: NO_DATA}),
         ((1, 2), {1: OLD, 2: OLD}),
-        ((1, 2, 3, 4, 5), {1: OLD, 2: OLD, 3: ()}),
-        ((1, 2, 4, 5, 6), {1: OLD, 2: ()} | dict.fromkeys((4, 5, 6), (1, 2, 4, 5, 6))),
+        ((1, 2, 3, 4, 5), {1: OLD, 2: OLD, 3: NO_DATA}),
+        ((1, 2, 4, 5, 6), {1: OLD, 2: NO_DATA} | dict.fromkeys((4, 5, 6), (1, 2, 4, 5, 6))),
         ((1, None, 4), {1: OLD}),
         ((None, None), {1: ADDRESSES}),
     ],
@@ -55,8 +56,8 @@ def test_change_that_keeps_a_majority_is_safe(voters, member_of):
         ((1, 4, 5), {1: OLD}, "node 1 was admitted among the voters 1,2,3, of which more than half"),
         (OLD, {1: (1, 2, 3, 4, 5, 6)}, "remove 3"),
         ((1, 3), {1: (1, 2)}, "remove 1"),
-        (NEW, {1: (), 2: OLD, 4: ()}, "node 1 has lost its metadata"),
-        (NEW, {1: (), 2: OLD, 4: NEW}, "node 1 has lost its metadata"),
+        (NEW, {1: NO_DATA, 2: OLD, 4: NO_DATA}, "node 1 has lost its metadata"),
+        (NEW, {1: NO_DATA, 2: OLD, 4: NEW}, "node 1 has lost its metadata"),
         ((None, None), {1: (None,) * 5}, "remove 3"),
     ],
 )
@@ -73,14 +74,14 @@ def identity(node_id, member_of, recorded):
     )
 
 
-@pytest.mark.parametrize("own_member_of", [(), NEW], ids=["new voter", "former voter of the list"])
+@pytest.mark.parametrize("own_member_of", [NO_DATA, NEW], ids=["new voter", "former voter of the list"])
 @pytest.mark.parametrize(("recorded", "advice"), [(OLD, "Restore that list"), (NEW, "pykbroker recover")])
 async def test_leader_forms_no_quorum_in_an_unsafe_change(caplog, own_member_of, recorded, advice):
     verifier = PeerVerifier(lambda: identity(4, own_member_of, NEW))
     remaining = identity(2, OLD, recorded).encode()
     verifier.verify_change([identity(1, OLD, recorded).encode(), remaining])
     with pytest.raises(IdentityMismatch, match="node 1 has lost its metadata"):
-        verifier.verify_change([identity(1, (), ()).encode(), remaining])
+        verifier.verify_change([identity(1, NO_DATA, NO_RECORD).encode(), remaining])
     assert advice in caplog.text
 
 
