@@ -176,7 +176,7 @@ class Log:
 
         # Failure
         self.damage = loaded.damage
-        self.failure: OSError | None = None  # of a flush or a truncation
+        self._failure: OSError | None = None
         # The failure was that of a truncation, so the disk has lost nothing that it had accepted.
         self.truncation_failed = False
 
@@ -255,6 +255,21 @@ class Log:
         if jitter > 0:
             name = f"{self.topic}-{self.partition}-{self.segments.active.base_offset}"
             self._roll_after_ms -= zlib.crc32(name.encode()) % min(jitter, self._roll_after_ms + 1)
+
+    @property
+    def failure(self) -> OSError | None:
+        """The error because of which the log rejects appends and flushes."""
+        return self._failure
+
+    def fail(self, error: OSError) -> None:
+        """Reject appends and flushes from now on. An earlier failure remains the reason."""
+        if self._failure is None:
+            self._failure = error
+
+    def clear_failure(self, kind: type[OSError]) -> None:
+        """Accept appends again if the failure is of this kind. A failed truncation lasts until the log is reopened."""
+        if isinstance(self._failure, kind) and not self.truncation_failed:
+            self._failure = None
 
     def _offline_error(self, failure: OSError) -> OSError:
         return OSError(errno.EIO, f"the log is offline after an earlier disk error: {failure}", self.path)
@@ -449,8 +464,8 @@ class Log:
     ) -> LogSegment:
         """Return the segment for the next `size` bytes, rolling first if the active one is full or too old."""
         active = self.segments.active
-        if self.failure is not None:
-            raise self._offline_error(self.failure)
+        if self._failure is not None:
+            raise self._offline_error(self._failure)
 
         is_full = active.size + size > self.rules.segment_bytes or active.indexes_full
         fits_index = 0 <= last_offset - active.base_offset <= MAX_RELATIVE_OFFSET
@@ -486,8 +501,8 @@ class Log:
         With `saves_space`, the old segment is about to be deleted from a full disk. It then gets no index files, and the
         snapshot is optional.
         """
-        if self.failure is not None:
-            raise self._offline_error(self.failure)
+        if self._failure is not None:
+            raise self._offline_error(self._failure)
         old = self.segments.active
         if not old.size and old.base_offset == base_offset:
             return old
@@ -680,7 +695,7 @@ class Log:
     def shrink(self, shrink: SegmentShrink) -> bool:
         """Replace the first segment with its synced copy. Return False if the log has changed since `plan_shrink`."""
         old = self.segments[0]
-        is_usable = self.failure is None and self._pending_swap is None
+        is_usable = self._failure is None and self._pending_swap is None
         is_unchanged = shrink.token.is_current and old is shrink.segment and old.size == shrink.end
         if not (is_usable and is_unchanged):
             return False
@@ -761,8 +776,8 @@ class Log:
                 yield
         except OSError as error:
             self._renew_token()
-            if self.failure is None:
-                self.failure = error
+            if self._failure is None:
+                self._failure = error
                 self.truncation_failed = True
             raise
 
@@ -794,7 +809,7 @@ class Log:
         try:
             file.fsync()
         except OSError as error:
-            self.failure = error  # Unlike after a failed truncation, the disk may have lost records.
+            self._failure = error  # Unlike after a failed truncation, the disk may have lost records.
             raise
 
     def truncate_fully_and_start_at(self, offset: int) -> None:
@@ -954,8 +969,8 @@ class Log:
         )
 
     def _check_flushable(self) -> None:
-        if self.failure is not None:
-            raise self._offline_error(self.failure)
+        if self._failure is not None:
+            raise self._offline_error(self._failure)
         self.files.check_access(self.path)
 
     def end_flush(self, job: FlushJob) -> None:
@@ -968,7 +983,7 @@ class Log:
             self.flush_state.take_back(job)
             # If the directory could not even be opened, nothing was lost.
             if job.error is not None and job.error.errno not in OUT_OF_DESCRIPTORS:
-                self.failure = job.error
+                self._failure = job.error
 
     def flush(self) -> None:
         """Make all appended records durable."""
@@ -997,7 +1012,7 @@ class Log:
 
         If this raises OSError, the files are closed.
         """
-        if self.failure is not None:
+        if self._failure is not None:
             return None
         try:
             has_written_indexes = self.segments.active.seal()
@@ -1016,12 +1031,13 @@ class Log:
         """
         if job is not None:
             self.end_flush(job)
-            self.failure = self.failure or job.error  # there will be no retry
+            if job.error is not None:  # There will be no retry.
+                self.fail(job.error)
         if job is not None and job.done:
             try:
                 next_job = self.begin_flush()
             except OSError as error:
-                self.failure = self.failure or error
+                self.fail(error)
             else:
                 if next_job is not None:
                     return next_job

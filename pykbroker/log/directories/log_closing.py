@@ -35,7 +35,7 @@ def close_logs(logs: Iterable[Log], run_all: RunAll) -> list[OSError]:
         try:
             enqueue_or_close(log, log.begin_close())
         except OSError as error:
-            log.failure = error
+            log.fail(error)
             failures.append(error)
         if len(closing) >= CLOSE_BATCH_SIZE or log.pool.pinned >= log.pool.limit:
             finish()

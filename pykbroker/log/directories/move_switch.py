@@ -174,16 +174,14 @@ def roll_back(dirs: LogManager, move: LogMove) -> None:
         dirs.files.rename(move.renamed_path, old.path)
     except OSError as error:
         if old.failure is None:
-            old.failure = RollbackPendingError(
-                error.errno, f"cannot restore the log's name: {error.strerror}", old.path
-            )
+            reason = f"cannot restore the log's name: {error.strerror}"
+            old.fail(RollbackPendingError(error.errno, reason, old.path))
             logger.error(
                 "Rejecting appends until a failed log directory move is rolled back: %s", old.failure
             )
     else:
         move.renamed_path = None
-        if isinstance(old.failure, RollbackPendingError):
-            old.failure = None
+        old.clear_failure(RollbackPendingError)
 
 
 def resume(dirs: LogManager, name_of: Callable[[bytes], str | None]) -> dict[TopicPartition, LogDir]:

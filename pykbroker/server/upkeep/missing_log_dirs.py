@@ -82,7 +82,7 @@ class MissingLogDirs:
             )
         directory.is_missing = True
         for log in directory.logs.values():
-            log.failure = log.failure or error
+            log.fail(error)
         self._on_missing(directory.path)
 
     def _restore(self, directory: LogDir) -> None:
@@ -91,8 +91,7 @@ class MissingLogDirs:
         directory.is_missing = False
         for log in directory.logs.values():
             # A flush may have missed the directory before this task did. It has lost nothing, and is repeated.
-            if isinstance(log.failure, FileNotFoundError) and not log.truncation_failed:
-                log.failure = None
+            log.clear_failure(FileNotFoundError)
         self._on_restored()
 
 

@@ -217,7 +217,7 @@ def test_unmounted_directory_does_not_prevent_a_clean_shutdown_of_others(disk: A
     disk.rename("/one", "/away")
     disk.mkdir("/one")  # the empty mount point
     manager.dirs[0].is_missing = True
-    manager.logs["t", 0].failure = failure(errno.ENOENT)
+    manager.logs["t", 0].fail(failure(errno.ENOENT))
     assert len(manager.close(high_watermarks={("t", 1): 1})) == 1
     assert disk.listdir("/one") == []
     assert disk.exists("/two/.kafka_cleanshutdown")
