@@ -14,6 +14,8 @@ The first matching row of this table gives the wait:
       throttle's rate is not exceeded
     otherwise                                          `wait_ms`               replica.fetch.wait.max.ms
 
+A retry is due after replica.fetch.backoff.ms, or from 10 ms on if the leader is only not ready yet (fetch_states.py).
+
 Except in the first row, each of these situations then shortens the wait:
 
     situation                                          at most                 reason
@@ -30,7 +32,9 @@ MANY_PARTITIONS. The controller sends thousands of changes in many small request
 request.
 
 A request that is already in flight can only be cancelled, which costs a new connection and a new session. So a change first
-waits for the response for about as long as cancelling would take (`cancel_after_s`).
+waits for the response for about as long as cancelling would take (`cancel_after_s`). If the fetcher was unsettled when it
+sent the request, the change waits for a full 2 s (MAX_CANCEL_AFTER_S). That request has asked for a short wait, so only a
+busy leader responds late, and a new session would make it busier.
 
 Example: an idle fetcher of 1,000 partitions has asked for 5 s, and a new connection takes 10 ms. A partition is added.
 After 30 ms the fetcher cancels the request and starts a new session. For the next second its requests ask for 20 ms, so

@@ -6,6 +6,9 @@
     BUSY       its log needs a truncation or a flush                  that is done; a failure makes it DELAYED
     DRAINED    it takes no more records, and has only committed ones  never
 
+The backoff is replica.fetch.backoff.ms. But a new leader often learns of its role a moment after its followers do. So after
+one of the LEADER_NOT_READY_ERRORS, the backoff starts at 10 ms, and doubles with each retry up to that setting.
+
 Kafka counterparts: PartitionFetchState, PartitionStates.
 """
 

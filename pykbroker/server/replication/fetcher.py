@@ -12,7 +12,8 @@ The loop has a fast path and a task:
   connection, or a fetcher without a partition that can be fetched.
 
 Each partition is FETCHING, DELAYED, THROTTLED, BUSY or DRAINED (fetch_states.py), and only the FETCHING ones are in the
-fetch session (KIP-227). core/replication/fetch_timing.py decides how long the leader may hold each request.
+fetch session (KIP-227). A partition whose leader does not know its role yet is retried after 10 ms, and then less and less
+often. core/replication/fetch_timing.py decides how long the leader may hold each request.
 
 Invariants:
 
@@ -35,7 +36,9 @@ follower requests the leader's log start and end offsets and aligns its log with
 
 Example: a fetcher follows a-0 and b-0. The controller makes its leader the leader of c-0 too, whose local log ends at 90.
 
-1. `add_partition` finds a request in flight that lacks c-0. No response arrives within 20 ms, so the request is cancelled.
+1. `add_partition` finds a request in flight that lacks c-0. No response arrives within 20 ms and the time of a
+   reconnect, so the request is cancelled. A fetcher of 100 partitions or more that has just had another change would
+   wait for 2 s.
 2. The task sends a full request for all three partitions. The response has records for a-0, and says that c-0 diverges at
    70.
 3. `_on_response` appends to a-0 and makes c-0 BUSY. It returns no request, because the task has disk work to start.

@@ -4,9 +4,9 @@ A repair builds a new log from these batches. No single source may be enough, be
 different offsets. And no source can simply be trusted: it may be corrupt too, may have diverged, or may have compacted
 other records than the rest. So the reader checks every batch, and turns to the next *source* when one is rejected.
 
-It asks the local log first, except at the damaged offsets. Then it asks the source of the last batch, the replicas
-without a damage marker, and the rest, in each group the ISR members first. If none has a usable batch, `read` raises
-UnobtainableBatch with the reason of each.
+It asks the local log first. Then it asks the source of the last batch, the replicas without a damage marker, and the
+rest, in each group the ISR members first. At the damaged offsets it still asks the local log, but last. If none has a
+usable batch, `read` raises UnobtainableBatch with the reason of each.
 
 The reader of a compacted topic has two states. While it has a *gap source*, which is one unmarked ISR member, it asks
 that one first and accepts its gaps. The first batch from any other source ends this state permanently, and so does a
