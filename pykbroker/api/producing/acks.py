@@ -49,8 +49,8 @@ class DelayedProduce(DelayedOperation[ProduceResponse]):
         Only then may the connection's next request start. A change of the leader fails every waiting request, and a
         producer without idempotence then writes all of them again.
         """
-        for each in self.appender.pending:  # noqa: SIM110 - a generator would cost more than the checks
-            if len(each.partition.isr) > 1 or not each.partition.needs_flush:
+        for batch in self.appender.pending:  # noqa: SIM110 - a generator would cost more than the checks
+            if len(batch.partition.isr) > 1 or not batch.partition.needs_flush:
                 return False
         return True
 

@@ -335,7 +335,9 @@ class BackupRun:
 
     def _end_deleted(self, unlisted: Collection[str]) -> None:
         """End the generations of the unlisted topics that do not exist. The user may just have lost the permission."""
-        for name, topic in topic_metadata(self._cluster, unlisted).items() if unlisted else ():
+        if not unlisted:
+            return
+        for name, topic in topic_metadata(self._cluster, unlisted).items():
             if topic.error_code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
                 previous = self._current[name]
                 previous.end(DELETED, self._now_ms)

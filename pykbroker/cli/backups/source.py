@@ -105,9 +105,9 @@ def to_topic_config(entries: Iterable[DescribeConfigsResourceResult]) -> TopicCo
 def read_coordinators(cluster: Cluster) -> dict[int, tuple[int, int]]:
     """Return the leader and its epoch for each partition of the offsets topic, if the user may describe that."""
     topic = topic_metadata(cluster, [OFFSETS_TOPIC])[OFFSETS_TOPIC]
-    for each in topic.partitions:
-        if each.leader_id < 0:
-            raise CommandError(f"{OFFSETS_TOPIC}-{each.partition_index} has no leader")
+    for partition in topic.partitions:
+        if partition.leader_id < 0:
+            raise CommandError(f"{OFFSETS_TOPIC}-{partition.partition_index} has no leader")
     return {each.partition_index: (each.leader_id, each.leader_epoch) for each in topic.partitions}
 
 

@@ -102,14 +102,14 @@ class MarkerWriter:
 
         unflushed = []
         unwritten = []
-        for each in partitions:
+        for key in partitions:
             try:
-                if self._partition(*each).followers is not None:
-                    unwritten.append(each)
-                elif (wait := self._append(marker, each)) is not None:
-                    unflushed.append((each, wait))
+                if self._partition(*key).followers is not None:
+                    unwritten.append(key)
+                elif (wait := self._append(marker, key)) is not None:
+                    unflushed.append((key, wait))
             except (ApiError, OSError):
-                unwritten.append(each)
+                unwritten.append(key)
         return InlineMarkers(unflushed, unwritten)
 
     async def wait_flushed(self, marker: TxnMarker, inline: InlineMarkers) -> list[TopicPartition]:

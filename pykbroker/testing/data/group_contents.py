@@ -134,7 +134,8 @@ async def create_offsets_topic(server: Server) -> None:
 async def commit_offsets(server: Server, command: CommitOffsets) -> None:
     """Commit as an admin client does, or raise ApiError."""
     result = await server.groups.submit(command.group_id, command)
-    for code in result if isinstance(result, list) else [result]:
+    codes = result if isinstance(result, list) else [result]
+    for code in codes:
         if code is ErrorCode.UNKNOWN_MEMBER_ID:
             raise ApiError(code, f"the group {command.group_id} has members; close its consumers first")
         if code is ErrorCode.GROUP_ID_NOT_FOUND:  # Any other group would be created.

@@ -131,10 +131,10 @@ def start_searches(
     """Return a search for each of these partitions whose leader reports its log start offset."""
     positions: dict[TopicPartition, set[int]] = defaultdict(set)
     ends: dict[TopicPartition, int] = {}
-    for each in lagging:
-        if each.position is not None and each.end is not None:
-            positions[each.topic_partition].add(each.position)
-            ends[each.topic_partition] = max(each.end, ends.get(each.topic_partition, 0))
+    for lag in lagging:
+        if lag.position is not None and lag.end is not None:
+            positions[lag.topic_partition].add(lag.position)
+            ends[lag.topic_partition] = max(lag.end, ends.get(lag.topic_partition, 0))
 
     topics = [*existing_topics(cluster, {topic for topic, _ in positions}).values()]
     metadata = partitions_by_key(topics)

@@ -40,7 +40,9 @@ SYNONYMS = {
 }
 """The names that define each topic setting, in order of precedence."""
 UNITS_MS = {"log.retention.minutes": 60_000, "log.retention.hours": 3_600_000}
-TOPIC_SOURCE, BROKER_SOURCE, CLUSTER_SOURCE = 1, 2, 3
+TOPIC_SOURCE = 1
+BROKER_SOURCE = 2
+CLUSTER_SOURCE = 3
 
 Definitions = Mapping[tuple[str, int], str | None]
 """The value of each name in each of Kafka's config sources. Among sources, the lowest number wins."""

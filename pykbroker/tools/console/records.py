@@ -170,7 +170,8 @@ def read_ranges(
 
 def start_target(params: Params, newest_first: bool) -> Target:
     """Return the start of a query, which includes the record at `offset`, or the whole second of `time_ms`."""
-    offset, time = params.optional_number("offset"), params.optional_number("time_ms", maximum=MAX_TIME_MS)
+    offset = params.optional_number("offset")
+    time = params.optional_number("time_ms", maximum=MAX_TIME_MS)
     if offset is not None:
         return Target(offset=offset + 1 if newest_first else offset)
     if time is not None:
