@@ -20,8 +20,9 @@ from pykbroker.tools.client.partial_import import read_tails, require_prefix, sk
 from pykbroker.tools.client.record_files.atomic_files import is_stream
 from pykbroker.tools.client.record_files.byte_encodings import ENCODINGS
 from pykbroker.tools.client.record_files.csv_escapes import ESCAPES
-from pykbroker.tools.client.record_files.import_options import ImportOptions, MixedTopics
+from pykbroker.tools.client.record_files.import_options import ImportOptions
 from pykbroker.tools.client.record_files.import_source import read_source
+from pykbroker.tools.client.record_files.import_state import ImportState, MixedTopics
 from pykbroker.tools.client.record_files.partitioning import (
     AssignedChunk,
     MissingPartition,
@@ -82,11 +83,12 @@ def import_records(
     options = ImportOptions(
         is_table=is_table, key_column=key_column, encodings=encodings, csv_escape=csv_escape
     )
+    state = ImportState(options)
     writer = RecordWriter(cluster, topic, CODECS.index(compression))
     tails = {} if append else read_tails(cluster, topic)
     if tails and not resume and not dry_run:
         if not is_pipe:
-            next(read_source(source, topic, options), None)  # Report an unreadable file first.
+            next(read_source(source, topic, state), None)  # Report an unreadable file first.
         count = pluralize(sum(each.end for each in tails.values()), "record")
         hint = "--resume writes only the missing records of this file, and --append writes all of them"
         raise CommandError(f"topic {topic} already has {count}, and {DUPLICATE_WARNING}; {hint}")
@@ -94,8 +96,8 @@ def import_records(
     retention = None if allow_expired else RetentionCheck.for_topic(cluster, topic)
 
     def read_chunks(is_first_pass: bool, allows_outlines: bool = False) -> Iterator[AssignedChunk]:
-        options.allows_outlines = allows_outlines
-        chunks = assign_partitions(read_source(source, topic, options), writer.partitions, by_key, topic)
+        state.allows_outlines = allows_outlines
+        chunks = assign_partitions(read_source(source, topic, state), writer.partitions, by_key, topic)
         return check_retention(chunks, retention, topic) if retention and is_first_pass else chunks
 
     if dry_run:

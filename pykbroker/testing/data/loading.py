@@ -21,8 +21,9 @@ from pykbroker.testing.data.record_form import RecordForm, partition_of_key
 from pykbroker.testing.data.reset import set_topic_config
 from pykbroker.tools.client.errors import CommandError, print_notice
 from pykbroker.tools.client.record_chunks import RecordChunk
-from pykbroker.tools.client.record_files.import_options import ImportOptions, MixedTopics
+from pykbroker.tools.client.record_files.import_options import ImportOptions
 from pykbroker.tools.client.record_files.import_source import read_source, spark_parts
+from pykbroker.tools.client.record_files.import_state import ImportState, MixedTopics
 from pykbroker.tools.client.record_files.partitioning import assign_partitions
 from pykbroker.tools.client.record_files.segment_files import LOG_DIRECTORY, segments_in
 
@@ -78,7 +79,8 @@ def read_sources(sources: Sequence[Source], now_ms: int, form: RecordForm) -> li
             lines_hint=f"{form.spell('lines')} loads each line as a value",
             table_hint=f"{form.spell('table')} loads each row of a table as a JSON object",
         )
-        chunks = [chunk for chunk in read_source(source.path, source.topic, options) if not chunk.is_aborted]
+        state = ImportState(options)
+        chunks = [chunk for chunk in read_source(source.path, source.topic, state) if not chunk.is_aborted]
         if not chunks:
             by_topic.setdefault(source.topic, [])
         for chunk in chunks:

@@ -30,6 +30,7 @@ from pykbroker.tools.client.record_files.csv_rows import SEPARATOR_LINE, find_ta
 from pykbroker.tools.client.record_files.export_documents import convert_export, outline_export
 from pykbroker.tools.client.record_files.foreign_records import SPARK_FIELD, JsonNumber, kcat_record
 from pykbroker.tools.client.record_files.import_options import ImportOptions
+from pykbroker.tools.client.record_files.import_state import ImportState
 from pykbroker.tools.client.record_files.json_keys import keep_key_text
 from pykbroker.tools.client.record_files.parquet_file import read_parquet
 from pykbroker.tools.client.record_files.record_documents import NumberedValue, convert_documents
@@ -72,42 +73,42 @@ class Block(NamedTuple):
     lines: list[bytes]
 
 
-def read_source(path: str, topic: str, options: ImportOptions) -> Iterator[RecordChunk]:
+def read_source(path: str, topic: str, state: ImportState) -> Iterator[RecordChunk]:
     """Read a file, a directory, or `-` for standard input. `topic` selects among the topics of a directory of segments.
 
     rpk and Spark omit the value of a tombstone. But a file without any value would delete all of its keys, and is more
     likely to be a dump of only the keys. So such tombstones are held back until a value has appeared.
     """
     held: list[RecordChunk] = []
-    for chunk in read_path(path, topic, options):
+    for chunk in read_path(path, topic, state):
         held.append(chunk)
-        if options.has_value or options.omitted_value is None:
+        if state.has_value or state.omitted_value is None:
             yield from held
             held.clear()
     if held:
         raise CommandError(
-            f"{options.omitted_value}: neither this record nor any other has a value, so the import would delete every"
+            f"{state.omitted_value}: neither this record nor any other has a value, so the import would delete every"
             ' key; write "value": null if that is intended'
         )
 
 
-def read_path(path: str, topic: str, options: ImportOptions) -> Iterator[RecordChunk]:
+def read_path(path: str, topic: str, state: ImportState) -> Iterator[RecordChunk]:
     try:
         if path == "-":
-            yield from read_records_file(cast(BufferedReader, sys.stdin.buffer), path, topic, options)
+            yield from read_records_file(cast(BufferedReader, sys.stdin.buffer), path, topic, state)
             return
         path = parse_path(path)
         if parts := spark_parts(path):
             for part in parts:
-                deque(read_path(part, topic, options), maxlen=0)  # Validate all parts before any is written.
+                deque(read_path(part, topic, state), maxlen=0)  # Validate all parts before any is written.
             for part in parts:
-                yield from read_path(part, topic, options)
+                yield from read_path(part, topic, state)
         elif os.path.isdir(path) or path.endswith(".log"):
-            options.require_text(path, "a Kafka log")
+            state.options.require_text(path, "a Kafka log")
             yield from read_segments(path, topic)
         else:
             with open(path, "rb") as file:
-                yield from read_records_file(file, path, topic, options)
+                yield from read_records_file(file, path, topic, state)
     except OSError as error:
         raise CommandError(f"{error.filename or path}: {error.strerror}") from error
     except ValueError as error:
@@ -123,13 +124,13 @@ def spark_parts(path: str) -> list[str]:
 
 
 def read_records_file(
-    file: BufferedReader, path: str, topic: str, options: ImportOptions
+    file: BufferedReader, path: str, topic: str, state: ImportState
 ) -> Iterator[RecordChunk]:
     """Read Parquet, JSON or CSV from an open file."""
     head = file.peek(READ_BYTES)
     if head.startswith(PARQUET_MAGIC) and path != "-":
-        options.require_text(path, "Parquet")
-        yield from read_parquet(path, options)
+        state.options.require_text(path, "Parquet")
+        yield from read_parquet(path, state)
         return
     name = "standard input" if path == "-" else path
     for magic, tool in DECOMPRESSORS.items():
@@ -139,38 +140,38 @@ def read_records_file(
     for magic, reason in UNSUPPORTED_FORMATS.items():
         if head.startswith(magic):
             raise CommandError(f"{name}: {reason}")
-    if options.is_lines:
-        yield from read_value_lines(file, name, options)
+    if state.options.is_lines:
+        yield from read_value_lines(file, name, state.options)
         return
     if EXPORT_MARKER not in head and file.seekable():
         position = file.tell()  # A script may already have read the first lines of standard input.
-        for _ in read_text(file, name, options):
+        for _ in read_text(file, name, state):
             pass  # Validate a file from another tool before any of it is written.
         file.seek(position)
-    yield from read_text(file, name, options)
+    yield from read_text(file, name, state)
 
 
-def read_text(file: BufferedReader, name: str, options: ImportOptions) -> Iterator[RecordChunk]:
+def read_text(file: BufferedReader, name: str, state: ImportState) -> Iterator[RecordChunk]:
     """Read JSON Lines, JSON documents or CSV. Errors name the line."""
     blocks = numbered_blocks(InputLines(lambda _: file.read1(READ_BYTES), MAX_LINE_BYTES))
     try:
         first = next(blocks, Block(1, []))
         blocks = chain([first], blocks)
         if first.lines and JSON_START.match(first.lines[0]):
-            options.require_csv(name, "JSON")
+            state.options.require_csv(name, "JSON")
         if not first.lines or is_json_lines(first.lines[0]):
             for block in blocks:
-                yield from line_chunks(block, name, options)
+                yield from line_chunks(block, name, state)
             return
         begin = first.number
         line = first.lines[0]
         texts = decode_lines(chain.from_iterable(enumerate(each.lines, each.number) for each in blocks))
-        if line.lstrip()[:1] in (b"{", b"[") and not options.is_table:
+        if line.lstrip()[:1] in (b"{", b"[") and not state.options.is_table:
             documents = parse_json_stream(texts, MAX_LINE_BYTES, begin, JsonNumber, keep_key_text)
             origin = Origin.JSON
         else:
-            documents, origin = csv_documents(texts, begin, line, options)
-        yield from document_chunks(documents, name, options, origin)
+            documents, origin = csv_documents(texts, begin, line, state)
+        yield from document_chunks(documents, name, state, origin)
     except ValueError as error:
         raise CommandError(f"{name}, {error}") from None
 
@@ -217,15 +218,15 @@ def is_json_lines(first: bytes) -> bool:
 
 
 def csv_documents(
-    lines: Iterable[str], begin: int, first: bytes, options: ImportOptions
+    lines: Iterable[str], begin: int, first: bytes, state: ImportState
 ) -> tuple[Iterator[NumberedValue], Origin]:
     """Read CSV from line `begin` on, whose text is `first`. Without a header, say what the file looks like."""
-    find_header = find_table_header if options.is_table else find_record_header
-    table = read_table(lines, begin, find_header, MAX_LINE_BYTES, options.csv_escape)
-    if table is None and options.is_table:
+    find_header = find_table_header if state.options.is_table else find_record_header
+    table = read_table(lines, begin, find_header, MAX_LINE_BYTES, state.csv_escape)
+    if table is None and state.options.is_table:
         raise ValueError(f"line {begin}: no header with the names of the columns follows")
     if table is None:
-        alternatives = f"{options.table_hint}, and {options.lines_hint}"
+        alternatives = f"{state.options.table_hint}, and {state.options.lines_hint}"
         if re.search(rb"\w *[\"']?[,;\t|]", first) or SEPARATOR_LINE.match(first.decode(errors="replace")):
             raise ValueError(f"line {begin}: this is CSV without a `value` column; {alternatives}")
         raise ValueError(
@@ -233,57 +234,57 @@ def csv_documents(
             f' give lines such as {{"key": "42", "value": "a book"}}; {alternatives}'
         )
     if table.has_title:
-        options.notify(f"Skipping the text above the header in line {table.header_line}.")
+        state.notify(f"Skipping the text above the header in line {table.header_line}.")
 
-    options.csv_escape = table.escape
+    state.csv_escape = table.escape
     is_from_spark = SPARK_FIELD in table.names
     if is_from_spark and table.escape is None:
         table = table._replace(rows=without_doubled_backslashes(table.rows))
-    if options.is_table:
-        options.encodings = {"key": TEXT, "value": TEXT}
-        return table_documents(table, options.key_column), Origin.CSV
+    if state.options.is_table:
+        state.encodings = {"key": TEXT, "value": TEXT}
+        return table_documents(table, state.options.key_column), Origin.CSV
     return record_documents(table), Origin.SPARK_CSV if is_from_spark else Origin.CSV
 
 
 def document_chunks(
-    values: Iterable[NumberedValue], name: str, options: ImportOptions, origin: Origin
+    values: Iterable[NumberedValue], name: str, state: ImportState, origin: Origin
 ) -> Iterator[RecordChunk]:
     """Convert the values of multi-line documents to chunks."""
     part: list[NumberedValue] = []
     for each in values:
         part.append(each)
         if len(part) == RECORDS_PER_CHUNK:
-            yield from convert_documents(part, name, options, origin)
+            yield from convert_documents(part, name, state, origin)
             part = []
-    yield from convert_documents(part, name, options, origin)
+    yield from convert_documents(part, name, state, origin)
 
 
-def line_chunks(block: Block, name: str, options: ImportOptions) -> Iterator[RecordChunk]:
+def line_chunks(block: Block, name: str, state: ImportState) -> Iterator[RecordChunk]:
     """Convert JSON Lines to chunks. The records before a malformed line are yielded before the error is raised."""
     documents = None
-    converted = outline_export(block.lines) if options.allows_outlines else None
+    converted = outline_export(block.lines) if state.allows_outlines else None
     if converted is None:
         documents = parse_as_array(block.lines)
-    if documents is not None and not options.encodings:
+    if documents is not None and not state.encodings:
         converted = convert_export(documents)
-    if converted is not None and options.keeps_topics and len(converted[0]) > 1:
+    if converted is not None and state.options.keeps_topics and len(converted[0]) > 1:
         converted = None  # Its chunks mix the topics.
 
     if converted is not None:
         topics, chunks = converted
-        options.require_one_topic(name, topics)
-        options.has_value = True
-        topic = options.kept_topic(next(iter(topics)))
+        state.require_one_topic(name, topics)
+        state.has_value = True
+        topic = state.options.kept_topic(next(iter(topics)))
         yield from (chunk._replace(topic=topic) for chunk in chunks)
     elif documents is not None:
         for document, line in zip(documents, block.lines, strict=True):
             keep_key_text(document, line.decode())
-        yield from convert_documents([*enumerate(documents, block.number)], name, options)
+        yield from convert_documents([*enumerate(documents, block.number)], name, state)
     else:
-        yield from single_line_chunks(block, name, options)
+        yield from single_line_chunks(block, name, state)
 
 
-def single_line_chunks(block: Block, name: str, options: ImportOptions) -> Iterator[RecordChunk]:
+def single_line_chunks(block: Block, name: str, state: ImportState) -> Iterator[RecordChunk]:
     """Parse lines one by one, because some are blank or malformed."""
     lines = [(number, line) for number, line in enumerate(block.lines, block.number) if line.strip(BLANK)]
     parsed: list[NumberedValue] = []
@@ -294,7 +295,7 @@ def single_line_chunks(block: Block, name: str, options: ImportOptions) -> Itera
         except ValueError as error:
             failure = str(error)
             break
-    yield from convert_documents(parsed, name, options)
+    yield from convert_documents(parsed, name, state)
     if failure is not None:
         raise CommandError(f"{name}, {failure}")
 

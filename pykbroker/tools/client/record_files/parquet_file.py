@@ -16,7 +16,7 @@ from pykbroker.tools.client.record_files.foreign_records import (
     parse_timestamp,
     parse_timestamp_type,
 )
-from pykbroker.tools.client.record_files.import_options import ImportOptions
+from pykbroker.tools.client.record_files.import_state import ImportState
 from pykbroker.tools.client.record_reader import FetchedRecord, RecordReader
 from wire.records.batch import NO_TIMESTAMP
 from wire.records.json_lines import (
@@ -110,7 +110,7 @@ class ParquetFile:
         self._writer.close()
 
 
-def read_parquet(path: str, options: ImportOptions) -> Iterator[RecordChunk]:
+def read_parquet(path: str, state: ImportState) -> Iterator[RecordChunk]:
     """Read an export, or any Parquet file with a `value` column."""
     pa = import_pyarrow()
     try:
@@ -118,15 +118,15 @@ def read_parquet(path: str, options: ImportOptions) -> Iterator[RecordChunk]:
         columns = map_columns(file.schema_arrow.names)
         for batch in file.iter_batches(READ_ROWS, columns=[*columns.values()]):
             topics = batch.column(columns["topic"]).unique().to_pylist() if "topic" in columns else [None]
-            options.require_one_topic(path, topics)
-            if options.keeps_topics and "topic" in columns:
+            state.require_one_topic(path, topics)
+            if state.options.keeps_topics and "topic" in columns:
                 row_topics = batch.column(columns["topic"]).to_pylist()
-                for topic in map(options.kept_topic, topics):
+                for topic in map(state.options.kept_topic, topics):
                     rows = batch.filter(pa.array([each == topic for each in row_topics]))
-                    for chunk in table_chunks(pa, rows, columns, options.now_ms):
+                    for chunk in table_chunks(pa, rows, columns, state.options.now_ms):
                         yield chunk._replace(topic=topic)
             else:
-                yield from table_chunks(pa, batch, columns, options.now_ms)
+                yield from table_chunks(pa, batch, columns, state.options.now_ms)
     except pa.ArrowException as error:
         raise CommandError(f"{path}: {str(error).splitlines()[0]}") from error
     except ValueError as error:

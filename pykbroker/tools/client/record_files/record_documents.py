@@ -23,6 +23,7 @@ from pykbroker.tools.client.record_files.foreign_records import (
     with_json_as_text,
 )
 from pykbroker.tools.client.record_files.import_options import ImportOptions
+from pykbroker.tools.client.record_files.import_state import ImportState
 from wire.records.json_lines import KNOWN_FIELDS, record_from_json, to_json_value
 from wire.records.record import Record
 
@@ -48,7 +49,7 @@ class LineError(ValueError):
 
 
 def convert_documents(
-    values: Sequence[NumberedValue], name: str, options: ImportOptions, origin: Origin = Origin.JSON
+    values: Sequence[NumberedValue], name: str, state: ImportState, origin: Origin = Origin.JSON
 ) -> Iterator[RecordChunk]:
     """Convert a batch of documents. The records before a malformed one are yielded before the error is raised."""
     failure = None
@@ -58,20 +59,20 @@ def convert_documents(
             if not isinstance(value, dict) or is_export(value):
                 documents.append(Document(line, value, None))
             else:
-                documents += normalized(line, value, origin, options)
+                documents += normalized(line, value, origin, state.options)
     except LineError as error:
         failure = error
-    options.require_one_topic(
+    state.require_one_topic(
         name, (each.fields.get("topic") for each in documents if isinstance(each.fields, dict))
     )
 
     by_topic: dict[str | None, list[tuple[int | None, Record]]] = defaultdict(list)
     append_time_partitions = set()
     try:
-        detect_encodings(documents, options)
+        detect_encodings(documents, state)
         for document in documents:
-            partition, record, is_append_time = to_record(document, name, options)
-            by_topic[kept_topic(document, options)].append((partition, record))
+            partition, record, is_append_time = to_record(document, name, state)
+            by_topic[kept_topic(document, state.options)].append((partition, record))
             if is_append_time:
                 append_time_partitions.add(partition)
     except LineError as error:
@@ -107,19 +108,19 @@ def normalized(line: int, value: dict[str, Any], origin: Origin, options: Import
         raise LineError(line, error) from None
 
 
-def detect_encodings(documents: Sequence[Document], options: ImportOptions) -> None:
+def detect_encodings(documents: Sequence[Document], state: ImportState) -> None:
     """Decide the encoding of each field that these documents are the first to have. Raise LineError."""
     documents = [document for document in documents if document.origin is not None]
     # Keys and values that are ambiguous by themselves get a second chance, once the other field is decided.
     for field in ("value", "key"):
         with suppress(LineError):
-            detect_field(field, documents, options)
+            detect_field(field, documents, state)
     for field in ("value", "key", "headers"):
-        detect_field(field, documents, options)
+        detect_field(field, documents, state)
 
 
-def detect_field(field: str, documents: Sequence[Document], options: ImportOptions) -> None:
-    if field in options.encodings:
+def detect_field(field: str, documents: Sequence[Document], state: ImportState) -> None:
+    if field in state.encodings:
         return
     cells = [(document, cell) for document in documents for cell in text_cells(document, field)]
     if not cells:
@@ -128,10 +129,10 @@ def detect_field(field: str, documents: Sequence[Document], options: ImportOptio
     assert first.origin is not None
     texts = [cell for _, cell in cells]
     try:
-        encoding = detect_encoding(field, texts, first.origin, options.encodings.values(), options.notify)
+        encoding = detect_encoding(field, texts, first.origin, state.encodings.values(), state.notify)
     except ValueError as error:
         raise LineError(first.line, error) from None
-    options.encodings[field] = DETECTED_TEXT if encoding == TEXT else encoding
+    state.encodings[field] = DETECTED_TEXT if encoding == TEXT else encoding
 
 
 def text_cells(document: Document, field: str) -> list[str]:
@@ -141,31 +142,33 @@ def text_cells(document: Document, field: str) -> list[str]:
     return [cell for cell in cells if cell and isinstance(cell, str)]
 
 
-def to_record(document: Document, name: str, options: ImportOptions) -> tuple[int | None, Record, bool]:
+def to_record(document: Document, name: str, state: ImportState) -> tuple[int | None, Record, bool]:
     """Return what `record_from_json` does. Raise LineError."""
     fields = document.fields
     try:
         if isinstance(fields, dict):
             if "value" in fields:
-                options.has_value = True
+                state.has_value = True
             elif document.origin is not None:
-                options.omitted_value = options.omitted_value or f"{name}, line {document.line}"
+                state.omitted_value = state.omitted_value or f"{name}, line {document.line}"
                 fields["value"] = None
-            if options.encodings or document.origin is not None:
-                decode_fields(document, options)
+            if state.encodings or document.origin is not None:
+                decode_fields(document, state)
             fields = with_json_as_text(fields)
-        return record_from_json(fields, options.now_ms)
+        return record_from_json(fields, state.options.now_ms)
     except ValueError as error:
         is_record = isinstance(fields, dict) and KNOWN_FIELDS.issuperset(fields)
-        raise LineError(document.line, error if is_record else f"{error}; {options.lines_hint}") from None
+        raise LineError(
+            document.line, error if is_record else f"{error}; {state.options.lines_hint}"
+        ) from None
 
 
-def decode_fields(document: Document, options: ImportOptions) -> None:
+def decode_fields(document: Document, state: ImportState) -> None:
     """Replace the encoded cells of a document with their bytes, in the form of an export. Raise ValueError."""
     fields = document.fields
     for field in ("key", "value"):
         cell = fields.get(field)
-        encoding = options.encodings.get(field, DETECTED_TEXT)
+        encoding = state.encodings.get(field, DETECTED_TEXT)
         if cell is EMPTY_CELL:
             check_empty_is_null(encoding)
             fields[field] = None
@@ -175,11 +178,9 @@ def decode_fields(document: Document, options: ImportOptions) -> None:
             check_not_replaced(document, field, cell, field)
 
     headers = fields.get("headers")
-    encoding = options.encodings.get("headers", DETECTED_TEXT)
-    is_declared_text = TEXT in (encoding, options.encodings.get("value"))
-    if not isinstance(headers, list):
-        return
-    for header in headers:
+    encoding = state.encodings.get("headers", DETECTED_TEXT)
+    is_declared_text = TEXT in (encoding, state.encodings.get("value"))
+    for header in headers if isinstance(headers, list) else ():
         cell = header.get("value") if isinstance(header, dict) else None
         if isinstance(cell, str) and encoding in DECODERS:
             header["value"] = decode_cell("header", cell, encoding)

@@ -14,6 +14,7 @@ import pytest
 from pykbroker.testing import Broker
 from pykbroker.tools.client.record_files.import_options import ImportOptions
 from pykbroker.tools.client.record_files.import_source import read_records_file
+from pykbroker.tools.client.record_files.import_state import ImportState
 from tests.support.cli.fixtures import Run
 from tests.support.seeds import seeded_random
 
@@ -207,7 +208,7 @@ def test_generated_tables_survive_a_round_trip_through_the_csv_module() -> None:
         writer.writeheader()
         writer.writerows(rows)
         file = io.BufferedReader(io.BytesIO(text.getvalue().encode()))
-        chunks = read_records_file(file, "-", "orders", ImportOptions(is_table=True))
+        chunks = read_records_file(file, "-", "orders", ImportState(ImportOptions(is_table=True)))
         values = [record.value for chunk in chunks for record in chunk.decode()]
         assert [json.loads(value or "") for value in values] == rows, seed
 
@@ -273,7 +274,7 @@ def test_input_is_read_from_its_current_position(tmp_path: Path) -> None:
     (tmp_path / "r.jsonl").write_text('not for us\n{"value": "a"}\n')
     with open(tmp_path / "r.jsonl", "rb") as file:
         file.readline()
-        pieces = [*read_records_file(file, "-", "orders", ImportOptions())]
+        pieces = [*read_records_file(file, "-", "orders", ImportState(ImportOptions()))]
     assert [record.value for piece in pieces for record in piece.decode()] == [b"a"]
 
 
