@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import json
 from typing import Any
 
 import pytest
 
-from pykbroker_conformance.frame.report.comparison import Entry, Run, comparison, entries_on
+from pykbroker_conformance.frame.report.comparison import Entry, Run, comparison, entries_on, summary
 from tests.programs.conformance import results
 
 
@@ -99,11 +100,28 @@ def test_pass_rate_rounds_down() -> None:
     assert "| 99.9 % |" in comparison([Entry.of(Run.read("nearly", nearly))], None)
 
 
-def test_page_round_trips(page: str) -> None:
-    assert comparison(entries_on(page), "First run: 1 of 2.") == page
+def test_summary_round_trips() -> None:
+    absent = {"broker": {"name": "gone"}, "date": "2001-02-03", "unavailable": "no Go"}
+    page = summary([Entry.of(Run.read("good", GOOD)), Entry.of(Run.read("gone", absent))], "1 of 2")
+    assert summary(entries_on(page), "1 of 2") == page
 
 
-def test_the_page_of_this_checkout_can_be_read() -> None:
-    page = results.PAGE.read_text()
-    assert comparison(entries_on(page), None) == page
-    assert results.SUMMARY.read_text() == results.summary_page()
+def test_summary_of_this_checkout_is_current() -> None:
+    assert results.SUMMARY.read_text() == results.summary_page([])
+
+
+def test_retested_broker_gets_details_and_the_others_keep_their_totals(tmp_path, monkeypatch) -> None:
+    before = results.SUMMARY.read_text()
+    monkeypatch.setattr(results, "CACHE", tmp_path)
+    monkeypatch.setattr(results, "PAGE", tmp_path / "build" / "results.md")
+    monkeypatch.setattr(results, "SUMMARY", tmp_path / "summary.md")
+    monkeypatch.setattr("sys.argv", ["results", "--only-page"])
+    results.SUMMARY.write_text(before)
+    (tmp_path / "kfake.json").write_text(json.dumps(MIXED))
+
+    assert results.main() == 0
+
+    lines = zip(before.splitlines(), results.SUMMARY.read_text().splitlines(), strict=True)
+    (changed,) = [new for old, new in lines if new != old]
+    assert changed.startswith("| kfake | 1.2 |")
+    assert "## kfake: failures" in results.PAGE.read_text()

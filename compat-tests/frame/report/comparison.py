@@ -1,7 +1,7 @@
 """The generator of docs/generated/conformance.md, which compares brokers.
 
-The manual has the summary. The detailed page also stores the results: each broker's Entry comes either from a new JSON
-report or from that page. So one broker can be retested while the others keep their figures.
+The manual has the summary, which also stores each broker's totals. So one broker can be retested while the others keep
+their figures. The detailed page is a build output, and needs the brokers' JSON reports.
 """
 
 from __future__ import annotations
@@ -48,13 +48,15 @@ These are the results of the [conformance suite](../../compat-tests/README.md) f
 - For repeated runs the table shows the last. "Identical" means that every check had the same outcome in all of them.
 """
 
-DETAILS_HEAD = "# Conformance results in detail\n\n`results.py` stores its results here."
+DETAILS_HEAD = "# Conformance results in detail"
 
 DETAILS = """\
 ## Details
 
-In a checkout, this prints the results by feature, each broker's failed cases and each mutant. It starts no broker.
+In a checkout, the first command tests a broker, and writes its results by feature and its failed cases to
+`build/conformance/results.md`. The second prints them for all brokers that you have tested, and lists each mutant.
 
+    python -m tests.programs.conformance.results kfake
     python -m tests.programs.conformance.results --details
 """
 
@@ -177,19 +179,10 @@ def _page(parts: Sequence[str]) -> str:
 
 
 def entries_on(page: str) -> list[Entry]:
-    """Parse a page that `comparison` rendered."""
-    sections = dict(_sections(page))
-    totals = {_cells(row)[0]: row for row in _rows(sections[BROKERS])[1:]}
-    names, *rows = [_cells(row) for row in _rows(sections[FEATURES])]
-    features = {
-        name: {(kind, feature): cells[column] for kind, feature, *cells in rows}
-        for column, name in enumerate(names[2:])
-    }
-    tested = [
-        Entry(name, row, "", features[name], sections[f"## {name}{FAILURES_SUFFIX}"])
-        for name, row in totals.items()
-    ]
-    lines = [line for line in sections[BROKERS].splitlines() if line.startswith("- ")]
+    """Parse the totals on a page that `summary` rendered."""
+    brokers = dict(_sections(page))[BROKERS]
+    tested = [Entry(_cells(row)[0], totals=row) for row in _rows(brokers)[1:]]
+    lines = [line for line in brokers.splitlines() if line.startswith("- ")]
     return tested + [Entry(line.removeprefix("- ").partition(NOT_TESTED)[0], absent=line) for line in lines]
 
 

@@ -1,4 +1,4 @@
-"""Run the conformance suite against each available broker, and update results.md and docs/generated/conformance.md.
+"""Run the conformance suite against each available broker, and update docs/generated/conformance.md.
 
     python -m tests.programs.conformance.results                          all brokers, one at a time
     python -m tests.programs.conformance.results tansu kfake              only these; the others keep their results
@@ -6,10 +6,11 @@
     python -m tests.programs.conformance.results --cases compat-tests/cases/schema --page FILE     some cases, into FILE
     python -m tests.programs.conformance.results pykbroker --times 10     ten runs, listing the checks whose outcome varies
     python -m tests.programs.conformance.results --only-page tansu        no run; use the cached report
-    python -m tests.programs.conformance.results --details                no run; print all stored results
+    python -m tests.programs.conformance.results --details                no run; print all cached results
 
-Each broker's last JSON report is cached in compat-tests/.cache/results/. For pykbroker and Apache Kafka, the checks
-that need several brokers are rerun on a cluster of three.
+The details go to build/conformance/results.md, and each broker's last JSON report is cached in
+compat-tests/.cache/results/. For pykbroker and Apache Kafka, the checks that need several brokers are rerun on a
+cluster of three.
 """
 
 from __future__ import annotations
@@ -19,7 +20,7 @@ import json
 import subprocess
 import sys
 import tempfile
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from datetime import UTC, datetime
 from importlib.metadata import version
 from pathlib import Path
@@ -37,7 +38,7 @@ from tests.support.paths import ROOT
 
 SUITE = ROOT / "compat-tests"
 CACHE = SUITE / ".cache" / "results"
-PAGE = Path(__file__).with_suffix(".md")
+PAGE = ROOT / "build" / "conformance" / "results.md"
 SUMMARY = ROOT / "docs" / "generated" / "conformance.md"
 CHECK_TIMEOUT_S = 8
 STOP_S = 300  # Grace period after --minutes.
@@ -157,35 +158,39 @@ def unavailable(name: str, why: str) -> dict[str, object]:
     return {"broker": {"name": name, "version": ""}, "date": date, "unavailable": why}
 
 
-def page(before: str, names: Iterable[str]) -> str:
-    """Return the page, updated with the cached reports of these brokers."""
-    entries = {entry.name: entry for entry in (entries_on(before) if before else [])}
-    for name in names:
-        report = CACHE / f"{name}.json"
-        if report.exists():
-            entries[name] = Entry.of(Run.read(name, json.loads(report.read_text())))
+def cached_entries(names: Collection[str]) -> list[Entry]:
+    """Return the results of those of the brokers that have a cached report."""
+    reports = {name: CACHE / f"{name}.json" for name in BROKERS if name in names}
+    return [
+        Entry.of(Run.read(name, json.loads(report.read_text())))
+        for name, report in reports.items()
+        if report.exists()
+    ]
+
+
+def summary_page(updates: Iterable[Entry]) -> str:
+    """Return the manual's page with these results. The other brokers keep theirs."""
+    entries = {entry.name: entry for entry in (*entries_on(SUMMARY.read_text()), *updates)}
     in_order = [entries[name] for name in BROKERS if name in entries]
-    return comparison(in_order, None)
-
-
-def summary_page() -> str:
-    return summary(entries_on(PAGE.read_text()), score.totals(score.read(score.FILE), BUGS))
+    return summary(in_order, score.totals(score.read(score.FILE), BUGS))
 
 
 def main() -> int:
     options = arguments()
     if options.details:
         mutation_score = score.table(score.read(score.FILE), BUGS)
-        print(comparison(entries_on(options.page.read_text()), mutation_score), end="")
+        print(comparison(cached_entries(BROKERS), mutation_score), end="")
         return 0
     names = options.brokers or list(BROKERS)
     CACHE.mkdir(parents=True, exist_ok=True)
     if not options.only_page:
         for name in names:
             run(name, options)
-    options.page.write_text(page(options.page.read_text() if options.page.exists() else "", names))
+    entries = cached_entries(names)
+    options.page.parent.mkdir(parents=True, exist_ok=True)
+    options.page.write_text(comparison(entries, None))
     if options.page == PAGE:
-        SUMMARY.write_text(summary_page())
+        SUMMARY.write_text(summary_page(entries))
     return 0
 
 
