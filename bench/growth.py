@@ -44,9 +44,8 @@ from zk.data import OPEN_ACL_UNSAFE
 
 ROWS_PER_REQUEST = 1000
 SAMPLES = 20  # Single additions over which the mean is taken.
-TOPIC_SAMPLES = (
-    200  # The metadata is written to the log directories now and then, which belongs to their cost.
-)
+# The metadata is written to the log directories now and then, which belongs to their cost.
+TOPIC_SAMPLES = 200
 MAX_SESSIONS_PER_IP = 50  # The ZooKeeper port rejects more.
 SETTINGS = {
     "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",

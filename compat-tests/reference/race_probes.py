@@ -72,9 +72,8 @@ class Client(Kafka):
         if self.keeps_busy and message_of(request).name.startswith(
             ("Create", "Delete", "Alter", "Incremental")
         ):
-            timeout_ms = (
-                0 if self.announces(LeaderAndIsrRequest) else 30_000
-            )  # With ZooKeeper, it would wait for the logs.
+            # With ZooKeeper, it would wait for the logs.
+            timeout_ms = 0 if self.announces(LeaderAndIsrRequest) else 30_000
             super().request(
                 CreateTopicsRequest(
                     topics=[admin.new_topic(self.name(), BUSY_PARTITIONS)], timeout_ms=timeout_ms

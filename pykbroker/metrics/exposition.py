@@ -12,9 +12,8 @@ from hashlib import sha256
 from typing import NamedTuple
 
 MAX_CHUNK_LINES = 500  # About half a millisecond of work.
-CLOCK_CHECK_LINES = (
-    32  # A chunk ends early if the clock has advanced, which is checked after this many lines.
-)
+# A chunk ends early if the clock has advanced, which is checked after this many lines.
+CLOCK_CHECK_LINES = 32
 MAX_LABEL_CHARS = 300  # A topic name has at most 249 characters, but a group ID can have thousands.
 PROMETHEUS_CONTENT_TYPE = "text/plain; version=0.0.4; charset=utf-8"
 OPENMETRICS_CONTENT_TYPE = "application/openmetrics-text; version=1.0.0; charset=utf-8"

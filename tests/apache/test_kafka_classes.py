@@ -28,11 +28,8 @@ from wire.messages.fetch import FetchRequest, FetchTopic
 
 ROUNDS = 3
 EXCLUDED = {CURRENT: set(), OLD: CHANGED_IN_KAFKA_4}
-JAVA_SUFFIXES = {
-    "request": "Data",
-    "response": "Data",
-    "header": "Data",
-}  # The suffix of the Java class name.
+# The suffix of the Java class name.
+JAVA_SUFFIXES = {"request": "Data", "response": "Data", "header": "Data"}
 
 
 class Case(NamedTuple):

@@ -223,9 +223,8 @@ def test_html_report_is_readable_on_a_narrow_screen(failover_report: Report, tmp
         assert page.run("document.documentElement.scrollWidth") <= 390
         targets = of_all("a", "document.querySelector(each.hash).innerText")
         assert targets == ["lost record in t-0", "the workload groups cannot start"]
-        assert of_all("circle", "each.getBoundingClientRect().width") == 7 * [
-            22
-        ]  # The diagram does not shrink.
+        # The diagram does not shrink.
+        assert of_all("circle", "each.getBoundingClientRect().width") == 7 * [22]
         assert max(of_all("svg > text", "each.getBBox().width")) < min(of_all("circle", "each.getBBox().x"))
         assert page.errors == []
 

@@ -225,9 +225,8 @@ def segment_that_recovery_rewrites_is_complete(disk: FlushOmittingDisk) -> None:
 def corrupt_tail_is_quarantined_before_it_is_removed(disk: FlushOmittingDisk) -> None:
     filled_log(disk)[0].abandon()
     file_data(disk, LAST_SEGMENT)[-1] ^= 1
-    Log.open(
-        disk, "/d/t-0", "t", 0, TopicSettings(), 1000, recovery_point=18
-    )  # A startup flushes only after this.
+    # A startup flushes only after this.
+    Log.open(disk, "/d/t-0", "t", 0, TopicSettings(), 1000, recovery_point=18)
     assert_durable(disk, ".log.cut")
 
 

@@ -25,9 +25,8 @@ from wire.records import lz4_frames
 from wire.records.batch import Buffer, Codec, CorruptBatch, InvalidRecord
 
 DEFAULT_LIMIT = 100 * 1024 * 1024  # the decompressed size of one batch's records
-MAX_LIMIT = (
-    1 << 31
-) - 1  # the most that an uncompressed batch can hold; for readers that must not skip any record
+# The most that an uncompressed batch can hold, for readers that must not skip any record.
+MAX_LIMIT = (1 << 31) - 1
 
 NO_LIMIT = 1 << 62
 NEXT_FRAME = b""  # gzip and zstd yield no other empty piece.

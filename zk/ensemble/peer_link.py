@@ -60,9 +60,8 @@ class PeerLink:
         self._max_unsent_bytes = MAX_UNSENT_BYTES
         self._wakeup = trio.Event()  # Set when there is data to produce, or the link is closed.
         self._is_closed = False
-        self._has_ended = (
-            False  # The poller reports the end of the stream once, even if its data takes several turns.
-        )
+        # The poller reports the end of the stream once, even if its data takes several turns.
+        self._has_ended = False
         self._error: Exception | None = None
         transport.watch(self._on_ready)
 

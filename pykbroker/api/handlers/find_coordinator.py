@@ -21,11 +21,8 @@ from pykbroker.errors import ApiError
 from wire.errors import ErrorCode
 from wire.messages.find_coordinator import Coordinator, FindCoordinatorRequest, FindCoordinatorResponse
 
-TOPICS = {
-    0: OFFSETS_TOPIC,
-    1: TRANSACTION_STATE_TOPIC,
-    SHARE_KEY_TYPE: SHARE_GROUP_STATE_TOPIC,
-}  # by key type
+# The coordinator's topic, by key type.
+TOPICS = {0: OFFSETS_TOPIC, 1: TRANSACTION_STATE_TOPIC, SHARE_KEY_TYPE: SHARE_GROUP_STATE_TOPIC}
 NO_NODE = -1
 MAX_INLINE_KEYS = 50  # more are looked up in a worker thread
 

@@ -29,9 +29,8 @@ def ignore_hangup_without_terminal() -> None:
     try:
         os.close(os.open("/dev/tty", os.O_RDONLY | os.O_NONBLOCK))
     except OSError:
-        with suppress(
-            ValueError
-        ):  # A program runs the command in another thread, and handles the signals itself.
+        # A program runs the command in another thread, and handles the signals itself.
+        with suppress(ValueError):
             signal.signal(signal.SIGHUP, signal.SIG_IGN)
 
 
@@ -75,9 +74,8 @@ def drop_root(data_dirs: Sequence[str] = (), parents: Sequence[str] = ()) -> Non
     except OSError as error:  # The user may have access anyway, and otherwise opening the directory fails.
         logger.warning("Cannot make user %d the owner of %s: %s", uid, error.filename, error.strerror)
     try:
-        os.setgroups(
-            [each for each in os.getgroups() if each != 0]
-        )  # Keep those of `docker run --group-add`.
+        # Keep those of `docker run --group-add`.
+        os.setgroups([each for each in os.getgroups() if each != 0])
         os.setgid(gid)
         os.setuid(uid)
     except OSError as error:

@@ -110,9 +110,8 @@ def get_fork() -> Callable[[str, Callable[[int], int], Mapping[str, str]], Forke
     """Return `fork` if it can be used, or None. It needs pidfds, the standard streams, and a SIGCHLD that is not ignored."""
     has_streams = None not in (sys.stdin, sys.stdout, sys.stderr)
     if sys.platform == "linux" and has_streams and signal.getsignal(signal.SIGCHLD) != signal.SIG_IGN:
-        with suppress(
-            OSError, AttributeError
-        ):  # A Python built for old kernels, such as conda-forge's, lacks it.
+        # A Python built for old kernels, such as conda-forge's, lacks it.
+        with suppress(OSError, AttributeError):
             os.close(os.pidfd_open(os.getpid()))
             return fork
     return None

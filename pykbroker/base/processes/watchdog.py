@@ -29,9 +29,8 @@ def blocked_signals(signals: Sequence[int]) -> Iterator[None]:
 @contextmanager
 def watchdog(group: int = 0) -> Iterator[subprocess.Popen[bytes]]:
     """Kill a process group when the block or this process ends. Without `group`, it is the watchdog's new group."""
-    with blocked_signals(
-        [*signal.valid_signals()]
-    ):  # the watchdog inherits the mask, so only SIGKILL ends it
+    # The watchdog inherits the mask, so only SIGKILL ends it.
+    with blocked_signals([*signal.valid_signals()]):
         process = subprocess.Popen(
             [sys.executable, "-ISc", WATCHDOG.format(group=group)],
             stdin=subprocess.PIPE,

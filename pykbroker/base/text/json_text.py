@@ -11,9 +11,8 @@ from pykbroker.errors import shorten
 
 MAX_EXCERPT_CHARS = 40
 MIN_READ_CHARS = 64 * 1024
-INCOMPLETE_TOKEN_CHARS = (
-    16  # An error this close to the end of the buffer may come from an incomplete escape or word.
-)
+# An error this close to the end of the buffer may come from an incomplete escape or word.
+INCOMPLETE_TOKEN_CHARS = 16
 WHITESPACE, ARRAY_SEPARATOR = re.compile(r"\s*"), re.compile(r"[\s,]*")
 
 

@@ -26,9 +26,8 @@ resume_process.argtypes = (wintypes.HANDLE,)
 def run_in_foreground(
     command: Sequence[str], environ: Mapping[str, str], on_start: Callable[[], object]
 ) -> int:
-    program = (
-        shutil.which(command[0]) or command[0]
-    )  # CreateProcess does not find npm.cmd or mvn.cmd by itself
+    # CreateProcess does not find npm.cmd or mvn.cmd by itself.
+    program = shutil.which(command[0]) or command[0]
     with handle_stop_signals(lambda _exit_code: None):
         # It is suspended until it is in the job, so that none of its children can start outside the job.
         process = subprocess.Popen([program, *command[1:]], env=environ, creationflags=CREATE_SUSPENDED)

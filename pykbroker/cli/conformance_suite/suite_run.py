@@ -191,9 +191,8 @@ def pytest_arguments(plan: SuitePlan, suite: Path, chosen: Sequence[str]) -> lis
         and all("::" in case for case in chosen)
     )
     cpus = os.cpu_count() or 1
-    default_workers = max(
-        1, 2 * cpus // (plan.nodes or 1)
-    )  # Checks mostly wait. With --start, each worker has its own brokers.
+    # Checks mostly wait. With --start, each worker has its own brokers.
+    default_workers = max(1, 2 * cpus // (plan.nodes or 1))
     workers = plan.workers or min(8, default_workers)
     args += [] if is_short or workers == 1 else ["-n", str(workers), "--dist=worksteal"]
     return [*args, *(str(suite / case) for case in chosen)]

@@ -67,9 +67,8 @@ def kafka_storage(
         return 0
     if config is None:
         raise CommandError(f"{action} needs --config FILE")
-    overrides = (
-        [] if cluster_id is None else [f"pykbroker.cluster.id={cluster_id}"]
-    )  # `load` validates the ID.
+    # `load` validates the ID.
+    overrides = [] if cluster_id is None else [f"pykbroker.cluster.id={cluster_id}"]
     log_dirs = load(config, os.environ, overrides).paths.log_dirs
     if action == "info":
         return print_info(log_dirs)

@@ -319,9 +319,8 @@ class Balancer:
                 if not self._is_copy(partition, broker):
                     continue
                 if is_within_topic:
-                    yield Share(
-                        topic, broker, level=0
-                    )  # The level matters only to a chain that leaves the topic.
+                    # The level matters only to a chain that leaves the topic.
+                    yield Share(topic, broker, level=0)
                 else:
                     count = self._counts[topic][broker]
                     yield Share(topic, broker, count)

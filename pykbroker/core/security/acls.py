@@ -236,9 +236,8 @@ class AclCache:
 
     def __init__(self) -> None:
         self._indexes = {int(resource_type): _PatternIndex() for resource_type in ResourceType}
-        self._patterns: dict[
-            tuple[int, str], dict[ResourcePattern, None]
-        ] = {}  # By resource type and principal.
+        # By resource type and principal.
+        self._patterns: dict[tuple[int, str], dict[ResourcePattern, None]] = {}
         self._networks = NetworkIndex()
         self._count = 0
         self.version = 0

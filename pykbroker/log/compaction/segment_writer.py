@@ -17,9 +17,8 @@ class SegmentWriter:
 
     def __init__(self, segment: LogSegment) -> None:
         self.segment = segment
-        self._buffer = (
-            bytearray()
-        )  # a copy, because each view would keep a whole chunk of its source in memory
+        # This is a copy, because each view would keep a whole chunk of its source in memory.
+        self._buffer = bytearray()
         self._file_size = segment.size
 
     def append(self, batch: Buffer, last_offset: int, max_timestamp: int) -> None:

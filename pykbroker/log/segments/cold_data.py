@@ -14,9 +14,8 @@ from pykbroker.log.segments.file_pool import FilePool
 from pykbroker.log.segments.log_segments import LogSegments
 from pykbroker.log.segments.segment import HEADER_SCAN_BYTES, LogSegment
 
-TAIL_BYTES = (
-    1024 * 1024
-)  # A sequential reader this close to the log end reads what was just written or read ahead.
+# A sequential reader this close to the log end reads what was just written or read ahead.
+TAIL_BYTES = 1024 * 1024
 MAX_JOB_BYTES = 2 * 1024 * 1024
 MAX_AHEAD_BYTES = 1024 * 1024
 MAX_EXTRA_BYTES = 4 * 1024 * 1024  # more than requested, because of a sparse index or a large batch

@@ -51,9 +51,8 @@ if TYPE_CHECKING:
 logger = get_logger(__name__)
 
 POLL_S = 1.0
-FAST_POLL_S = (
-    0.2  # The interval for `FAST_PERIOD_S` after a voter has become ready. A poll can cost a TLS handshake.
-)
+# The interval for `FAST_PERIOD_S` after a voter has become ready. A poll can cost a TLS handshake.
+FAST_POLL_S = 0.2
 FAST_PERIOD_S = 3.0
 TIMEOUT_S = 2.0  # for a poll, and for reading the settings
 WARN_AFTER_S = 10.0

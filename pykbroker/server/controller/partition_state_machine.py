@@ -119,9 +119,8 @@ class PartitionStateMachine:
         self._shutting_down: dict[int, int] = {}  # The brokers in controlled shutdown, with their epochs.
         # The partitions that each of them has handed over in batches.
         self._handed_over: dict[int, set[TopicPartition]] = {}
-        self._handled_brokers: Mapping[
-            int, BrokerImage
-        ] = {}  # The set of brokers for which all elections are done.
+        # The set of brokers for which all elections are done.
+        self._handled_brokers: Mapping[int, BrokerImage] = {}
 
     def _active_brokers(self, image: ClusterImage) -> frozenset[int]:
         """Return the brokers that may lead and join ISRs: those that are not shutting down."""
@@ -598,10 +597,8 @@ class PartitionStateMachine:
                 if topic is not None and not isinstance(result, ErrorCode):
                     accepted.setdefault(topic.name, {})[key[1]] = result
             await self._commit(_with_partitions(image, accepted))
-            for (
-                name,
-                indexes,
-            ) in accepted.items():  # The response must have the eligible replicas that were written.
+            # The response must have the eligible replicas that were written.
+            for name, indexes in accepted.items():
                 topic = self._writer.image.topics[name]
                 results |= {(topic.topic_id, index): topic.partitions[index] for index in indexes}
             await self._complete_reassignments(accepted)

@@ -105,9 +105,8 @@ class Authorizer:
         }
         self._lock = trio.Lock()  # Serializes loads and writes, so that older ACLs never replace newer ones.
         self._session: int | None = None  # The store session in which all ACLs were loaded.
-        self._large_znodes: dict[
-            ResourcePattern, bytes
-        ] = {}  # The data of large znodes, to avoid parsing it again.
+        # The data of large znodes, to avoid parsing it again.
+        self._large_znodes: dict[ResourcePattern, bytes] = {}
 
     @property
     def is_loaded(self) -> bool:

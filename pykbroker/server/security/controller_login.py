@@ -43,9 +43,8 @@ class ControllerLogin:
     def __init__(self, config: BrokerConfig, plan: QuorumPlan, world: World) -> None:
         self._world = world
         self._client_id = f"node-{config.integer('broker.id')}-{world.clock.random_bytes(16).hex()}"
-        self._sessions: dict[
-            tuple[str, int], SaslSession
-        ] = {}  # by the voter's address; both loops assign to it
+        # The sessions by the voter's address. Both loops assign to it.
+        self._sessions: dict[tuple[str, int], SaslSession] = {}
         mechanism = outgoing_mechanism(config, plan)
         settings = ListenerSettings(config, plan.outgoing[0], mechanism)
         self.of_broker = self._new_authenticator(settings, mechanism)

@@ -106,9 +106,8 @@ class ScramSaslServer:
         self._hash = HASHES[context.mechanism]
         self._credentials: tuple[ScramCredential, ...] = ()  # The proof must match one of them.
         self._success: SaslSuccess | None = None  # The result if the proof is valid.
-        self._nonces: list[
-            bytes
-        ] = []  # That of the challenge, and then the other form that the client may send.
+        # The nonce of the challenge, and then the other form that the client may send.
+        self._nonces: list[bytes] = []
         self._first = b""
         self._binding = b""
         self._user = ""

@@ -24,9 +24,8 @@ async def watch_new_markers(replicas: ReplicaManager, log_dirs: LogManager, thre
             if not await threads.run(_remove_notice, files, directory.path):
                 continue
             for key, log in list(directory.logs.items()):
-                with suppress(
-                    OSError
-                ):  # The log was deleted meanwhile, or a write will detect its failing disk.
+                # The log was deleted meanwhile, or a write will detect its failing disk.
+                with suppress(OSError):
                     has_marker = await threads.run(_has_marker, files, log.path)
                     partition = replicas.get(*key)
                     if has_marker and partition is not None:

@@ -84,9 +84,8 @@ class RunPlan(NamedTuple):
 
 def report(line: str, prefix: str = "pykbroker: ") -> None:
     """Write to standard error; standard output is the command's. Unlike the log, this waits if a pipe is full."""
-    printable = "".join(
-        each if each.isprintable() else repr(each)[1:-1] for each in line
-    )  # clients choose the names
+    # Clients choose the names.
+    printable = "".join(each if each.isprintable() else repr(each)[1:-1] for each in line)
     with suppress(OSError):
         if sys.stderr is not None:
             print(prefix + printable, file=sys.stderr, flush=True)

@@ -193,9 +193,8 @@ def protocol_hint(protocol: str, is_first: bool, was_connected: bool) -> str:
     """Suggest other security settings, because brokers silently disconnect a client that uses the wrong ones."""
     if protocol == "SSL" and not is_first:
         return f"if this port requires SASL authentication, {command_config_hint('SASL_SSL')}"
-    if (
-        protocol == "SSL" and was_connected
-    ):  # TLS 1.3 checks the client after the handshake; a reset can hide the alert.
+    # TLS 1.3 checks the client after the handshake; a reset can hide the alert.
+    if protocol == "SSL" and was_connected:
         return f"if this port requires a client certificate, {CLIENT_CERTIFICATE_HINT}"
     if protocol.endswith("SSL"):
         plain = {"SSL": "PLAINTEXT", "SASL_SSL": "SASL_PLAINTEXT"}[protocol]

@@ -27,9 +27,8 @@ MAX_WAIT_MS = 500
 NO_TOPIC_ID = bytes(16)
 TOPIC_ID_VERSIONS = (4, 18)
 """The usable Fetch versions if the topic ID is known. The newer ones use the ID, and so never read a recreated topic."""
-UNAVAILABLE_TIMEOUT_MS = (
-    300_000  # for a broker that has responded before to restart or be replaced as the leader
-)
+# How long a broker that has responded before may take to restart, or to be replaced as the leader.
+UNAVAILABLE_TIMEOUT_MS = 300_000
 
 
 class FetchedRecord(NamedTuple):

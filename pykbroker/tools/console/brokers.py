@@ -130,9 +130,8 @@ def describe_disks(cluster: Cluster, node: int) -> list[Any]:
         results = [
             row for row in describe_log_dirs(cluster, node, [], DETAIL_TIMEOUT_S) if not row.error_code
         ]
-    except (
-        CommandError
-    ):  # The broker has just gone offline or lacks the API, or the user lacks the permission.
+    except CommandError:
+        # The broker has just gone offline or lacks the API, or the user lacks the permission.
         return []
     return [
         {

@@ -25,9 +25,8 @@ from wire.messages.metadata import MetadataResponsePartition, MetadataResponseTo
 MARKUP = re.compile("<[^>]*>")  # Apache Kafka's descriptions of settings contain HTML.
 MAX_TOPICS = 100  # per response
 MAX_PARTITIONS = 200
-DETAIL_TIMEOUT_S = (
-    2.0  # A page is useful without sizes, disks or the quorum, which can hang on a responsive broker.
-)
+# A page is useful without sizes, disks or the quorum, which can hang on a responsive broker.
+DETAIL_TIMEOUT_S = 2.0
 
 
 def list_topics(cluster: Cluster, params: Params) -> Any:

@@ -114,9 +114,8 @@ def test_topic_config_is_changed(page: Page, broker: Broker) -> None:
     page.run("document.querySelector('dialog input').select()")
     page.type("soon")
     click_button(page, "Continue")
-    page.wait(
-        "document.querySelector('dialog .bad').innerText.includes('soon')"
-    )  # The broker's own error message.
+    # The broker's own error message.
+    page.wait("document.querySelector('dialog .bad').innerText.includes('soon')")
     page.run("document.querySelector('dialog input').select()")
     page.type("7200000")
     click_button(page, "Continue")
@@ -172,9 +171,8 @@ def test_keyboard_focus_follows_navigation(page: Page, broker: Broker) -> None:
     page.wait("document.querySelector('tbody a')")
     page.press("ArrowDown")
     left = "document.querySelector('{}').getBoundingClientRect().left"
-    assert (
-        page.run(f"{left.format('tbody a')} - {left.format('.scroll')}") >= 4
-    )  # Space for the focus outline.
+    # Space for the focus outline.
+    assert page.run(f"{left.format('tbody a')} - {left.format('.scroll')}") >= 4
     page.press("Enter", "\r")
     page.wait("document.querySelector('.tabs')")
     assert page.run("document.activeElement.id") == "content"

@@ -162,9 +162,8 @@ def test_command_reads_a_jaas_file(kafka_broker, run_with, monkeypatch, tmp_path
 
 @kerberos
 def test_command_without_a_ticket_says_so(run_with, tmp_path):
-    del os.environ[
-        "KRB5_CLIENT_KTNAME"
-    ]  # The library would get a ticket with it. The broker's end restores it.
+    # The library would get a ticket with it. The broker's end restores it.
+    del os.environ["KRB5_CLIENT_KTNAME"]
     jaas = f'{KERBEROS_MODULE} required useTicketCache=true ticketCache="{tmp_path}/none";'
     result = run_with(f"sasl.jaas.config={jaas}", "topic", "list")
     assert result.code != 0

@@ -234,9 +234,8 @@ def test_crash_at_any_step_of_a_pass_loses_no_data(
     assert not [
         name for name in history.disk.names if name.endswith((".tmp", ".cleaned", ".swap", ".deleted"))
     ]
-    history.log.cleaned_upto = history.log.segments[
-        -1
-    ].base_offset  # the furthest that the pass can have reached
+    # This is the furthest that the pass can have reached.
+    history.log.cleaned_upto = history.log.segments[-1].base_offset
     history.check()
     history.log.cleaned_upto = 0
     history.compact(100, 1 << 20)

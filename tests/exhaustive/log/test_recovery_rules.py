@@ -32,9 +32,8 @@ AUXILIARY = ("leader-epoch-checkpoint", ".snapshot", ".index", ".timeindex")
 def _small_limits(monkeypatch):
     monkeypatch.setattr("pykbroker.log.log.CHECKPOINT_SNAPSHOT_BYTES", SNAPSHOT_BYTES, raising=False)
     monkeypatch.setattr("pykbroker.log.segments.segment.HEADER_SCAN_BYTES", 100)
-    monkeypatch.setattr(
-        "pykbroker.log.state.snapshots.restore_last_batches", lambda *_: None
-    )  # It reads 50 headers.
+    # This function reads 50 headers.
+    monkeypatch.setattr("pykbroker.log.state.snapshots.restore_last_batches", lambda *_: None)
 
 
 class History:
@@ -161,9 +160,8 @@ class History:
         if batch is self.flushed()[-1] or self.rng.random() < 0.5:
             data[position + self.rng.randrange(HEADER_SIZE, len(batch.data))] ^= 1 << self.rng.randrange(8)
         elif self.rng.random() < 0.5:
-            data[position + self.rng.choice((8, 9, 10, 11, 16, 17))] ^= 1 << self.rng.randrange(
-                8
-            )  # length or magic
+            # Flip a bit of the length or of the magic byte.
+            data[position + self.rng.choice((8, 9, 10, 11, 16, 17))] ^= 1 << self.rng.randrange(8)
         else:
             data[position : position + len(batch.data)] = self.rng.choice((b"\0", b"\xff")) * len(batch.data)
         return batch

@@ -61,9 +61,8 @@ class Process:
                 nursery.start_soon(self.database.run)
                 nursery.start_soon(server.run, [network])
                 client = StandaloneServer(self.database, server, network, nursery).client()
-                await client.children(
-                    "/"
-                )  # A read must not show what only the killed process's page cache had.
+                # A read must not show what only the killed process's page cache had.
+                await client.children("/")
                 self._check_recovery(client.last_zxid)
                 for store in client, client, self.database.connect(), self.database.connect():
                     nursery.start_soon(self._write, store)

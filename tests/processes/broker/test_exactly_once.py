@@ -114,10 +114,8 @@ def java_copier(bootstrap: str, _start: int) -> list[str]:
     return list(map(str, command))
 
 
-STEPS: dict[Callable[[str, int], list[str]], int] = {
-    confluent_copier: 4,
-    java_copier: 1,
-}  # The lines that each copier prints per transaction.
+# The lines that each copier prints per transaction.
+STEPS: dict[Callable[[str, int], list[str]], int] = {confluent_copier: 4, java_copier: 1}
 
 
 def write_input(bootstrap: str) -> None:

@@ -49,9 +49,8 @@ def test_broker_survives_extreme_requests(shared_broker: ServerProcess, apis: Se
 
 
 def send_extremes(shared_broker: ServerProcess, api: Api, bystander: SocketClient) -> None:
-    wanted = list(
-        {extreme.frame: extreme for extreme in extreme_requests(api)}.values()
-    )  # Some variants yield the same frame.
+    # Some variants yield the same frame.
+    wanted = list({extreme.frame: extreme for extreme in extreme_requests(api)}.values())
     for first in range(0, len(wanted), CONCURRENCY):
         with ExitStack() as stack:
             for extreme in wanted[first : first + CONCURRENCY]:

@@ -66,9 +66,8 @@ async def test_acknowledged_writes_and_sessions_survive_sigkill(tmp_path: Path) 
                 writers.cancel_scope.cancel()
             names, _ = await store.children("/")
             assert {path[1:] for path in acknowledged} <= set(names)
-            assert (
-                len(names) - 2 <= len(acknowledged) + in_doubt + 5
-            )  # Plus the writes that were cancelled at the end.
+            # The 5 are the writes that were cancelled at the end.
+            assert len(names) - 2 <= len(acknowledged) + in_doubt + 5
             assert store.session_id == session_id
             assert await store.exists("/ephemeral")
             assert KeeperState.EXPIRED not in states

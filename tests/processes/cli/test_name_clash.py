@@ -48,9 +48,8 @@ def test_child_process_imports_nothing_from_the_working_directory(
 ) -> None:
     (tmp_path / "queue.py").write_text("open('imported', 'w').close()")
     program = [sys.executable, "-Pc", COMMAND]
-    listen = (
-        f"--listen=127.0.0.1:{free_port() if command == 'serve' else 0}"  # The registry needs a fixed port.
-    )
+    # The registry needs a fixed port.
+    listen = f"--listen=127.0.0.1:{free_port() if command == 'serve' else 0}"
     with ServerProcess(tmp_path, argument, listen, command=command, program=program) as server:
         assert server.start().stop() == 0
     assert not (tmp_path / "imported").exists()

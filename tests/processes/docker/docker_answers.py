@@ -113,9 +113,8 @@ def observations(seed: int, result: dict) -> list:
             status = 0  # pykbroker does not copy directories, as docs/testing/docker.md says.
         found.append([status, body_of(call, body) if status < 300 else None, details and container(details)])
         if "Duplicate mount point" in str(body):
-            return json.loads(
-                json.dumps(found)
-            )  # Only Docker leaves a volume behind, as docs/testing/docker.md says.
+            # Only Docker leaves a volume behind, as docs/testing/docker.md says.
+            return json.loads(json.dumps(found))
     for event in result["events"]:
         action, attributes = event["Action"], event["Actor"]["Attributes"]
         name = attributes.get("name", event["Actor"]["ID"])

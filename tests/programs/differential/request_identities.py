@@ -23,10 +23,8 @@ OFFSETS, CONSUMERS = f"{PREFIX}-offsets", f"{PREFIX}-consumers"
 """A group without members, and a group that uses the consumer protocol."""
 CONSUMER = f"{PREFIX}-m"  # its only member, because brokers may assign partitions to several differently
 JOIN_EPOCH, LEAVE_EPOCH = 0, -1
-ALWAYS_CONSISTENT = (
-    "ConsumerGroupHeartbeat",
-    "CreateDelegationToken",
-)  # Their identity fields are never random.
+# Their identity fields are never random.
+ALWAYS_CONSISTENT = ("ConsumerGroupHeartbeat", "CreateDelegationToken")
 TIMEOUT_MS = 60_000
 
 Fields = dict[str, Any]

@@ -82,9 +82,8 @@ class StreamsSide(Side):
         thread = self.threads[name]
         if thread.epoch == JOIN:
             if thread.fields["instance_id"] is not None:
-                thread.send_heartbeat(
-                    member_epoch=LEAVE_STATIC
-                )  # avoids differences.md: static-member-rejoin
+                # This avoids static-member-rejoin in differences.md.
+                thread.send_heartbeat(member_epoch=LEAVE_STATIC)
             return self._rejoin(thread)
         response = thread.send_heartbeat(**thread.owned() if is_full else {})
         if response.error_code in FENCING_ERRORS:

@@ -74,12 +74,8 @@ METRICS_SETTINGS = {
     "no.such.setting": ("1",),
     "": ("1",),
 }
-SETTINGS = {
-    2: TOPIC_SETTINGS,
-    4: BROKER_SETTINGS,
-    16: METRICS_SETTINGS,
-    32: GROUP_SETTINGS,
-}  # by resource type
+# The settings by resource type.
+SETTINGS = {2: TOPIC_SETTINGS, 4: BROKER_SETTINGS, 16: METRICS_SETTINGS, 32: GROUP_SETTINGS}
 QUOTAS = {  # the quota keys to try for each entity type
     "user": ("producer_byte_rate", "consumer_byte_rate", "request_percentage", "controller_mutation_rate"),
     "client-id": (

@@ -197,9 +197,8 @@ class Run:
         """Run the body of the current test, and fail if it has begun with something else than the model."""
         self._begin_function_scope()
         model = self._model_of(self._test.code)
-        address = (
-            broker if isinstance(broker, str) else broker._address
-        )  # The fixtures do not notice this read.
+        # The fixtures do not notice this read.
+        address = broker if isinstance(broker, str) else broker._address
         self._compare(model, address)
         self._deliver_unflushed(model, address)
         while self._late:
@@ -332,9 +331,8 @@ class Steps(NamedTuple):
             producer.metadata(topic)
             self.run._unflushed.append((model, producer, topic, batch(b"late")))
             sent_ms = time.time_ns() // 1_000_000
-            while (
-                time.time_ns() // 1_000_000 == sent_ms
-            ):  # Timestamps tell two tests apart only by milliseconds.
+            # Timestamps tell two tests apart only by milliseconds.
+            while time.time_ns() // 1_000_000 == sent_ms:
                 pass
         return state
 

@@ -340,9 +340,8 @@ def main(cpu_seconds: int, first_seed: int = 0) -> int:
 
     resource.setrlimit(resource.RLIMIT_DATA, (1 << 30, 1 << 30))
     faulthandler.enable()
-    faulthandler.register(
-        signal.SIGVTALRM, chain=True
-    )  # This prints where a seed hangs, and ends the process.
+    # This prints where a seed hangs, and ends the process.
+    faulthandler.register(signal.SIGVTALRM, chain=True)
     totals: Counter[str] = Counter()
     slowest_s = 0.0
     for seed in count(first_seed):

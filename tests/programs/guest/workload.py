@@ -115,9 +115,8 @@ class Workload:
         return ", ".join(check(events) for check in checks)
 
     def _check_transactions(self, events: dict[str, set[int]]) -> str:
-        Producer(self._settings | TRANSACTIONAL).init_transactions(
-            TIMEOUT_S
-        )  # This ends the open transaction.
+        # This ends the open transaction.
+        Producer(self._settings | TRANSACTIONAL).init_transactions(TIMEOUT_S)
         counts = Counter(self._read("orders", PARTITIONS))
         assert not (lost := events["committed"] - counts.keys()), f"lost transactions: {lost}"
         assert not (extra := counts.keys() - events["committing"]), (

@@ -43,9 +43,8 @@ from wire.messages.metadata import MetadataRequestTopic
 NAMES = ("made-1", "made-2", "made-3")
 CREATED = frozenset((ErrorCode.NONE, ErrorCode.TOPIC_ALREADY_EXISTS))
 GONE = frozenset((ErrorCode.NONE, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, ErrorCode.UNKNOWN_TOPIC_ID))
-TOO_FEW_BROKERS = frozenset(  # Too few brokers are up at the moment.
-    (ErrorCode.INVALID_REPLICATION_FACTOR, ErrorCode.INVALID_REPLICA_ASSIGNMENT)
-)
+# Too few brokers are up at the moment.
+TOO_FEW_BROKERS = frozenset((ErrorCode.INVALID_REPLICATION_FACTOR, ErrorCode.INVALID_REPLICA_ASSIGNMENT))
 END_S = 240.0
 
 

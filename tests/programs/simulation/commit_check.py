@@ -81,9 +81,8 @@ class CommitCheck:
                 key = each.topic_id, each.index
                 if each.topic not in LOSSY_TOPICS and (keys is None or key in keys):
                     running.setdefault(key, {})[broker_id] = each
-        if (
-            keys is None
-        ):  # A partition without running replicas misses changes, so its last state is forgotten.
+        # A partition without running replicas misses changes, so its last state is forgotten.
+        if keys is None:
             self._states = {key: state for key, state in self._states.items() if key in running}
         for key, replicas in running.items():
             known = self._latest.setdefault(key, {})
@@ -146,9 +145,8 @@ class CommitCheck:
                     f"{claim} in epoch {committed.epoch}, but broker {member}, which is in sync, has epoch"
                     f" {log.epochs.epoch_of(committed.offset)} there and ends at {log.log_end_offset}"
                 )
-        earlier = self._high_watermarks.get(
-            partition, last
-        )  # After a power cut, it may be the only replica with the record.
+        # After a power cut, it may be the only replica with the record.
+        earlier = self._high_watermarks.get(partition, last)
         self._high_watermarks[partition] = last
         if partition.is_leader and earlier < last:
             wanted = min(partition.settings.min_insync_replicas, len(partition.replicas))
@@ -172,18 +170,15 @@ class CommitCheck:
         """Check that a trusted replica leaves the ISR only if a remaining member is up, so that a leader is available."""
         before, self._states[key] = self._states.get(key, state), state
         left, since_s = state["isr"], trio.current_time() - DEAD_S
-        accounted = {
-            *left,
-            *map(int, state.get("lost", ())),
-        }  # A broker that has lost its log leaves by itself.
+        # A broker that has lost its log leaves by itself.
+        accounted = {*left, *map(int, state.get("lost", ()))}
         gone = [
             each
             for each in before["isr"]
             if each not in accounted and is_trusted(before, each, self._incarnations)
         ]
-        is_smaller = left and {*left} <= {
-            *before["isr"]
-        }  # unlike an eligible leader that replaces the whole ISR
+        # This is false for an eligible leader that replaces the whole ISR.
+        is_smaller = left and {*left} <= {*before["isr"]}
         if gone and is_smaller and all(self._alive_s.get(each, 0) < since_s for each in left):
             raise InvariantViolation(
                 f"{name}: brokers {gone} left the ISR although its other members {left} are down"

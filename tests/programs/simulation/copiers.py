@@ -155,9 +155,8 @@ class CopierSequence:
         try:
             await producer.end_transaction(False)
         except NonRetriableError as error:
-            if (
-                error.code is not ErrorCode.INVALID_TXN_STATE
-            ):  # None of the transaction's requests has arrived.
+            # None of the transaction's requests has arrived.
+            if error.code is not ErrorCode.INVALID_TXN_STATE:
                 raise
         await self._init_transactions(producer)
 

@@ -12,12 +12,8 @@ from tests.support.world.cluster import Cluster, host_name
 from tests.support.world.pausing import PROCESS
 
 NEED_A_DESCRIPTOR = ("open", "open directory")
-CAN_BE_REPEATED = (
-    "open",
-    "read",
-    "write",
-    "name",
-)  # This excludes fsync, after whose failure the disk's content is unknown.
+# This excludes fsync, after whose failure the disk's content is unknown.
+CAN_BE_REPEATED = ("open", "read", "write", "name")
 SHARES = (0.03, 0.1, 0.3, 1.0)  # of the calls that fail
 DURATIONS_S = (2, 10, 30)
 FEW_FILES, HAS_FEW_FILES = 2, 0.7

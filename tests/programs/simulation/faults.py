@@ -37,11 +37,8 @@ from tests.programs.simulation.run_context import BROKERS, START_S, TOPIC, Invar
 from tests.support.world.cluster import STORE_HOST
 from tests.support.world.voters import VotingCluster
 
-COORDINATED = (
-    OFFSETS_TOPIC,
-    TRANSACTION_STATE_TOPIC,
-    SHARE_GROUP_STATE_TOPIC,
-)  # Not every run has all of them.
+# Not every run has all of them.
+COORDINATED = (OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC, SHARE_GROUP_STATE_TOPIC)
 DOWNTIMES_S = (0.0, 0.5, 3.0, 12.0)
 DURATIONS_S = (0.0, 3.0, 10.0, 10.0)
 STALE_S = (1.0, 8.0, 35.0)  # how long a name server is wrong
@@ -477,9 +474,8 @@ class FaultInjector:
             # A broker whose disk errors kept it from recording this run or the last cannot show that its logs are intact.
             incarnation = log_incarnations(self._cluster).get(each, 0)
             has_recorded_runs = incarnation >= 0 and incarnations.get(each, 0) >= 0
-            has_settled = (
-                downtime_s and not between_s
-            )  # None of the last metadata writes was still in flight.
+            # None of the last metadata writes was still in flight.
+            has_settled = downtime_s and not between_s
             if has_recorded_runs and has_settled:
                 await self._wait_for_leaders(
                     each,

@@ -380,9 +380,8 @@ class CopierGroup:
     async def _copy_as(self, member: Member, membership: Membership, producer: TransactionalProducer) -> None:
         """Run one transaction after another until the membership changes."""
         position = await producer.group_offset(self._group, self._source.topic, self._source.index)
-        self._offset = max(
-            self._offset, position
-        )  # The previous owner may have died before it learned of its commit.
+        # The previous owner may have died before it learned of its commit.
+        self._offset = max(self._offset, position)
         while member.membership == membership:
             found = await producer.read_committed(self._source.topic, self._source.index, position)
             offsets = [offset for offset, _ in found][: self._rng.randint(1, self._max_records)]

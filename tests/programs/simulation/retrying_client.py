@@ -87,9 +87,8 @@ class RetryingClient:
                 broker_id, "Metadata", 10, topics=[MetadataRequestTopic(name=topic)]
             )
             if response is not None and response.topics[0].partitions:
-                if (
-                    response.topics[0].topic_id != self._epoch_of
-                ):  # A recreated topic starts with epoch 0 again.
+                # A recreated topic starts with epoch 0 again.
+                if response.topics[0].topic_id != self._epoch_of:
                     self._epoch, self._epoch_of = -1, response.topics[0].topic_id
                 row = next(row for row in response.topics[0].partitions if row.partition_index == index)
                 if row.leader_id >= 0 and row.leader_epoch >= self._epoch:

@@ -57,9 +57,8 @@ class SingleReplicaProducer(RetryingClient):
 
     async def finish(self) -> None:
         """Check that the partition accepts writes, and has all records of the current log incarnation."""
-        self._epoch = (
-            -1
-        )  # The leader epoch can go back after a restore of the metadata together with a lost disk.
+        # The leader epoch can go back after a restore of the metadata together with a lost disk.
+        self._epoch = -1
         with trio.move_on_after(END_S):
             while (incarnation := await self._write()) is None:  # noqa: ASYNC110 - it sends requests
                 await trio.sleep(PAUSE_S)

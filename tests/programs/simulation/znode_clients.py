@@ -133,9 +133,8 @@ class ZnodeClients:
         items: dict[str, bytes | None] = {}
         with trio.fail_after(END_S):
             async with self._store() as store:
-                await store.ensure_paths(
-                    (COUNTER, ITEMS)
-                )  # A short run can end before any client has created them.
+                # A short run can end before any client has created them.
+                await store.ensure_paths((COUNTER, ITEMS))
                 names, _ = await store.children(ITEMS)
                 for name in names:
                     items[f"{ITEMS}/{name}"], _ = await store.get(f"{ITEMS}/{name}")

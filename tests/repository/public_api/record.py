@@ -19,9 +19,8 @@ from typing import Any
 
 import click
 
-IS_RECORDING = (
-    __name__ == "__main__"
-)  # Otherwise private names count too, because a promised name may be one.
+# Otherwise private names count too, because a promised name may be one.
+IS_RECORDING = __name__ == "__main__"
 HERE = Path(__file__).parent
 OWN_PACKAGES = ("pykbroker", "pykbroker_conformance", "wire", "zk")
 DOCUMENTED = ("zk.client.ClientStore", "wire.errors.ErrorCode", "wire.schema.Message")

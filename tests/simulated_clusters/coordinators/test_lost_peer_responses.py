@@ -97,10 +97,8 @@ async def forwarding(cluster: Cluster) -> None:
         ("DeleteTopics", 5, {"topic_names": ["t"]}, "responses", 0),
     ):
         (row,) = getattr(await cluster.request(broker, api, version, timeout_ms=30_000, **fields), results)
-        assert row.error_code in (
-            ErrorCode.NONE,
-            ErrorCode.NOT_CONTROLLER,
-        )  # Never an error that denies the change.
+        # Never an error that denies the change.
+        assert row.error_code in (ErrorCode.NONE, ErrorCode.NOT_CONTROLLER)
         await cluster.wait_until(lambda count=count: cluster.partition_counts("t") == {count})
     await cluster.wait_until(lambda: not replicas_of(cluster, "t"))
 

@@ -87,9 +87,8 @@ async def test_disabled_controlled_shutdown_moves_leadership_only_after_the_stop
 async def test_election_does_not_wait_for_a_backlog_of_topic_creations(cluster: Cluster) -> None:
     topic = await create_topic_where(cluster, lambda state: state.leader != cluster.controller)
     leader, configs = cluster.partition(topic).leader, cluster.brokers[cluster.controller].controller.configs
-    configs._read = AsyncMock(
-        wraps=configs._read
-    )  # Each request reads the settings of three brokers under the lock.
+    # Each request reads the settings of three brokers under the lock.
+    configs._read = AsyncMock(wraps=configs._read)
 
     async def create(number: int) -> None:
         await cluster.request_controller(

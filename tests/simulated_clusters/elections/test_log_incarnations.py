@@ -118,9 +118,8 @@ async def test_loss_of_flushed_records_is_durably_recorded_before_the_first_appe
     disk = cluster.host(victim).disk
     disk.atomic_write(f"{LOG}{0:020}.log", b"")
     incarnation = read_incarnation(disk, ["/data/log"])
-    monkeypatch.setattr(  # The broker crashes before it can begin a new incarnation.
-        "pykbroker.server.registration.Registration.renew_on_suspect_log", AsyncMock()
-    )
+    # The broker crashes before it can begin a new incarnation.
+    monkeypatch.setattr("pykbroker.server.registration.Registration.renew_on_suspect_log", AsyncMock())
     await cluster.start(victim)
     await cluster.wait_until(lambda: any(each.topic == "t" for each in cluster.brokers[victim].replicas))
 

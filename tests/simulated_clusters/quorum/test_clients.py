@@ -249,9 +249,8 @@ async def test_forwarded_write_that_arrives_after_its_session_has_ended_is_rejec
     leader, follower, _ = await ensemble.roles()
     client = await raw_client(ensemble, follower)
     await client.send(Op.CREATE, schemas.CreateRequest, path="/late", acl=[Acl(Perms.ALL, "world", "anyone")])
-    await trio.sleep(
-        0.0015
-    )  # Each hop takes a virtual millisecond, so the write is on its way to the leader.
+    # Each hop takes a virtual millisecond, so the write is on its way to the leader.
+    await trio.sleep(0.0015)
     leader.replica.database.submit(CloseSession(), client.session_id)
     assert await client.frame() is None
     assert not any(each.paths for each in await ensemble.roles())

@@ -92,10 +92,8 @@ def test_power_cut_between_any_two_file_operations_leaves_a_prefix_of_the_histor
     disk, paths = ObservedDisk(), ["/a", "/b", "/c", "/d", "/e"]
     replica = replica_on(disk)
     for path in paths:
-        if path in (
-            "/c",
-            "/e",
-        ):  # A snapshot starts a new log file, and then waits for a commit that never comes.
+        # A snapshot starts a new log file, and then waits for a commit that never comes.
+        if path in ("/c", "/e"):
             replica.database.storage.begin_snapshot()
         replica.database.submit(Create(path), 1)
     replica.database.begin_sync().run()

@@ -89,9 +89,8 @@ async def test_replicating_a_record_does_not_visit_the_idle_partitions(
     scans = 2 + (trio.current_time() - began) / 0.1
     assert scans < 40
     assert visits["record_follower_fetch"]
-    assert max(visits.values()) <= 2 * (
-        2 * 200 + 51 * scans
-    )  # Each of two followers has 50 idle partitions here.
+    # Each of two followers has 50 idle partitions here.
+    assert max(visits.values()) <= 2 * (2 * 200 + 51 * scans)
 
 
 @on_cluster()

@@ -45,9 +45,8 @@ async def commit(cluster: Cluster, group: str, offset: int, retention_ms: int = 
 
 async def fetched_offsets(cluster: Cluster, group: str) -> set[int]:
     """Return the offsets of t-0 that any broker reports in any version of OffsetFetch."""
-    await TransactionalProducer(cluster, "").group_offset(
-        group, "t"
-    )  # This waits until the coordinator has loaded.
+    # This waits until the coordinator has loaded.
+    await TransactionalProducer(cluster, "").group_offset(group, "t")
     offsets = set()
     for broker_id, broker in cluster.brokers.items():
         topic_id = broker.metadata.image.topics["t"].topic_id

@@ -34,9 +34,8 @@ async def test_topic_with_a_damaged_file_is_recovered(world: MemoryWorld, name: 
     restore_metadata(host, MemoryDisk())
     host.disk.atomic_write(f"/data/log/t-0/{name}", data)
     async with broker_client(host) as client:
-        await fetch(
-            client, "t"
-        )  # After a clean shutdown, the first request starts the recovery of a damaged log.
+        # After a clean shutdown, the first request starts the recovery of a damaged log.
+        await fetch(client, "t")
         await trio.sleep(1)
         for topic in ("t", "u"):
             assert await consume(client, topic) == [b"%d" % number for number in range(20)]

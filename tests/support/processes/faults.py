@@ -139,9 +139,8 @@ def disk_full(victim: Victim) -> Iterator[None]:
     victim.disk.inject(FULL)
     yield
     victim.disk.repair()
-    if (
-        victim.name == ZOOKEEPER and not victim.process.is_running
-    ):  # ZooKeeper may exit, but a broker must not.
+    # ZooKeeper may exit, but a broker must not.
+    if victim.name == ZOOKEEPER and not victim.process.is_running:
         victim.process.start()
 
 

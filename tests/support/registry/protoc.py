@@ -75,9 +75,8 @@ class DescriptorFormatter:
         del file.public_dependency[:], file.weak_dependency[:]
         file.dependency[:] = sorted(imports)
         canonicalize(file)
-        return str(
-            self._type.FromString(file.SerializeToString(deterministic=True))
-        )  # This sorts the extensions.
+        # This sorts the extensions.
+        return str(self._type.FromString(file.SerializeToString(deterministic=True)))
 
 
 def canonicalize(descriptor: Any) -> None:

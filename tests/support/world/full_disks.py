@@ -12,9 +12,8 @@ from tests.support.world.cluster import Cluster
 from wire.errors import ErrorCode
 from wire.records.record import Record, build_batch
 
-BULK_PREFIX = (
-    "bulk-"  # The simulation deletes the topics with this prefix after it has filled the disks with them.
-)
+# The simulation deletes the topics with this prefix after it has filled the disks with them.
+BULK_PREFIX = "bulk-"
 FREE_BYTES = 9_000_000
 EXPIRY_S = 150
 MEANS = ("retention.ms", "retention.bytes", "expiry", "DeleteRecords", "DeleteTopics")

@@ -52,9 +52,8 @@ class ClusterClient:
     def __init__(self, cluster: Cluster) -> None:
         self.cluster = cluster
         self.closes_on_timeout = True
-        self._cached_brokers: dict[
-            tuple[str, str, int], int
-        ] = {}  # Coordinators and leaders, until an error.
+        # Coordinators and leaders, until an error.
+        self._cached_brokers: dict[tuple[str, str, int], int] = {}
         self._clients: dict[int, Client] = {}  # Idle connections, by broker ID.
 
     async def request(self, broker_id: int, api: str, version: int, **fields: Any) -> Any:

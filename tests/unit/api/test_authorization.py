@@ -25,11 +25,8 @@ from wire.messages.offset_commit import OffsetCommitRequestPartition, OffsetComm
 from wire.messages.offset_fetch import OffsetFetchRequestGroup
 from wire.schema import WireStruct
 
-LIST_APIS = {
-    "ListGroups",
-    "ListTransactions",
-    "DescribeLogDirs",
-}  # these return an empty list instead of an error (DescribeLogDirs only before v3)
+# These return an empty list instead of an error (DescribeLogDirs only before v3).
+LIST_APIS = {"ListGroups", "ListTransactions", "DescribeLogDirs"}
 AUTHORIZATION_ERRORS = {each for each in ErrorCode if each.name.endswith("_AUTHORIZATION_FAILED")}
 
 FIRST_VERSION_BY_ID = 12  # the first Metadata version that accepts topic IDs

@@ -66,9 +66,8 @@ def used(table: Table) -> list[str]:
 
 
 def test_every_setting_that_the_code_reads_is_marked_as_used() -> None:
-    read = {
-        name for name in _READ.findall(_code()) if name in BROKER
-    }  # Other classes have methods with these names.
+    # Other classes have methods with these names.
+    read = {name for name in _READ.findall(_code()) if name in BROKER}
     assert read
     assert {name for name in read if BROKER[name].handling != "used"} == set()
 

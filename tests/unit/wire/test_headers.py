@@ -39,10 +39,8 @@ def test_header_versions_of_the_special_cases() -> None:
     assert [request_header_version(7, version) for version in range(4)] == [0, 1, 1, 2]
     assert [response_header_version(18, version) for version in range(5)] == [0] * 5  # KIP-511
     assert request_header_version(18, 999) == 2  # An unsupported version still needs a response.
-    assert [request_header_version(17, version) for version in range(2)] == [
-        1,
-        1,
-    ]  # SaslHandshake is never flexible.
+    # SaslHandshake is never flexible.
+    assert [request_header_version(17, version) for version in range(2)] == [1, 1]
 
 
 @given(

@@ -80,8 +80,7 @@ def test_store_does_not_start_empty_if_its_only_snapshot_is_corrupt(was_voter: b
     disk.names[snapshot].data[-20] ^= 1
     if was_voter:
         disk.atomic_write("/zk/version-2/acceptedEpoch", b"1")
-        Database.open(
-            "/zk", files=disk.after_kill(), now_ms=lambda: 0, is_member=True
-        )  # A leader has a copy.
+        # A leader has a copy.
+        Database.open("/zk", files=disk.after_kill(), now_ms=lambda: 0, is_member=True)
     with pytest.raises(CorruptStore, match="no snapshot can be read"):
         Database.open("/zk", files=disk.after_kill(), now_ms=lambda: 0)

@@ -98,9 +98,8 @@ async def test_watcher_gets_flushed_events_while_later_writes_wait_for_the_next_
             standalone.database.submit(Create("/0"), client.session_id)
             for number in range(1, 20):
                 await begun.acquire()
-                standalone.database.submit(
-                    Create(f"/{number}"), client.session_id
-                )  # The next fsync covers this write.
+                # The next fsync covers this write.
+                standalone.database.submit(Create(f"/{number}"), client.session_id)
                 gate.release()
                 with trio.fail_after(DEADLINE_S):
                     _, _, _, body = await watcher.reply()

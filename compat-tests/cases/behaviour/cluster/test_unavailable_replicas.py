@@ -43,9 +43,8 @@ from wire.messages.txn_offset_commit import TxnOffsetCommitRequest
 PREFERRED, UNCLEAN = range(2)
 
 outage_case = partial(case, feature="unavailable replicas", versions="latest", needs=(Brokers(3),), slow=True)
-long_timeout = pytest.mark.timeout(
-    300
-)  # Overrides --check-timeout, because the brokers' timeouts set the duration.
+# Overrides --check-timeout, because the brokers' timeouts set the duration.
+long_timeout = pytest.mark.timeout(300)
 
 
 def stop_follower(kafka: Kafka, outages: Outages, topic: Topic) -> int:

@@ -34,9 +34,8 @@ def test_pattern_skips_forbidden_topics(kafka: Kafka) -> None:
     """A regular expression matches only the topics that the member may describe."""
     forbidden, allowed = (kafka.topic() for _ in range(2))
     group = undelayed_group(kafka, "consumer")
-    assert (
-        joined(kafka, forbidden, allowed, group=group).leave().error_code == 0
-    )  # The coordinator now knows both.
+    # The coordinator now knows both.
+    assert joined(kafka, forbidden, allowed, group=group).leave().error_code == 0
     alice = kafka.login("SASL_PLAINTEXT", "alice")
     with restricted(kafka, (TOPICS, forbidden.name)):
         member = Consumer(alice, group, subscribed_topic_regex=f"{forbidden.name}|{allowed.name}")

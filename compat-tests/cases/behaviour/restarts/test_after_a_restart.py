@@ -218,9 +218,8 @@ def test_a_new_leader_epoch(kafka: Kafka, own_broker: BrokerProcess) -> None:
     new = epoch_of(kafka, topic)
     assert new > old
     ((leader, address),) = kafka.nodes.items()
-    first = max(
-        9, kafka.broker_info.announced[FetchRequest.key or 0][0]
-    )  # current_leader_epoch was added in v9
+    # current_leader_epoch was added in v9.
+    first = max(9, kafka.broker_info.announced[FetchRequest.key or 0][0])
     for version in range(first, kafka.version(FetchRequest) + 1):
         response = kafka.request(fetch_request(topic, 0, current_leader_epoch=old), version)
         (row,) = response.responses[0].partitions

@@ -411,9 +411,8 @@ def test_required_transactional_id_operation(kafka: Kafka, names: Names, api: Me
     assert found == {ErrorCode.TRANSACTIONAL_ID_AUTHORIZATION_FAILED}
 
 
-@operation_case(
-    *CLUSTER_OPERATIONS, needs=(*NEEDS, Exclusive())
-)  # Other cases expect alice to have no cluster ACL.
+# Other cases expect alice to have no cluster ACL.
+@operation_case(*CLUSTER_OPERATIONS, needs=(*NEEDS, Exclusive()))
 def test_required_cluster_operation(kafka: Kafka, names: Names, api: Message) -> None:
     """No other operation on the cluster replaces the one that a request requires."""
     request = build_request(api, BY_CLUSTER, names)

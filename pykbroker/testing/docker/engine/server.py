@@ -347,9 +347,8 @@ class Request(WebHandler):
             self.send_header("Content-Type", stream_type(is_terminal))
             self.end_headers()
             self.wfile.flush()
-            wait_until_read(
-                self.connection
-            )  # Docker's Python client loses output that comes with the headers.
+            # Docker's Python client loses output that comes with the headers.
+            wait_until_read(self.connection)
         try:
             yield write
         finally:

@@ -108,9 +108,8 @@ def remove_objects(
     try:
         for each in own_objects(upstream, "containers", run_id, labels, all=1):
             with recording():
-                if (
-                    each["State"] == "running"
-                ):  # Podman's forced removal would first wait for a graceful stop.
+                # Podman's forced removal would first wait for a graceful stop.
+                if each["State"] == "running":
                     with recording(*GONE_OR_IN_USE, 500):
                         upstream.call("POST", f"/containers/{each['Id']}/kill")
                 remove_container(upstream, each["Id"], BORROWER_LABEL not in each["Labels"])

@@ -93,9 +93,8 @@ class Forwarder:
                 self.engine.add_network(
                     Network(found["Name"], labels_of(found), found["Driver"], found, found["Id"])
                 )
-                if (
-                    labels_of(found).get(RUN_LABEL) != self.run_id
-                ):  # Containers from outside the run can use it.
+                # Containers from outside the run can use it.
+                if labels_of(found).get(RUN_LABEL) != self.run_id:
                     names = [each["Name"] for each in (found.get("Containers") or {}).values()]
                     self.proxies.add_real_names(found["Id"], names)
             return self.engine.networks[found["Id"]]

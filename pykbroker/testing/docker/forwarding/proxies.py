@@ -152,9 +152,8 @@ class Proxies:
 
     def _launch(self, name: str, networks: Mapping[str, Attachment]) -> AbstractContextManager[ProxyStream]:
         upstream = self._found.upstream
-        if self._image is None or not upstream.find(
-            f"/images/{self._image.name}/json"
-        ):  # A prune can remove it.
+        # A prune can remove it.
+        if self._image is None or not upstream.find(f"/images/{self._image.name}/json"):
             self._image = provide_image(upstream, self._found.version.get("Arch", ""), self._run_id)
         return proxy_container(upstream, self._image, self._run_id, name, networks, self.identifiers)
 

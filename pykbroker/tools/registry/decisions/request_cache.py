@@ -72,9 +72,8 @@ def cached(key: Hashable, compute: Callable[[], T]) -> T:
         try:
             state.results[key] = compute()
         except RegistryError as error:
-            state.results[key] = RegistryError(
-                error.code, str(error)
-            )  # Without the traceback and its schemas.
+            # Keep the error without its traceback, which refers to the schemas.
+            state.results[key] = RegistryError(error.code, str(error))
     if isinstance(error_or_result := state.results[key], RegistryError):
         raise RegistryError(error_or_result.code, str(error_or_result))
     result: T = error_or_result

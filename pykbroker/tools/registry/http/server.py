@@ -79,9 +79,8 @@ class RegistryServer(WebServer):
             if len(self._large_bodies) >= MAX_LARGE_BODIES:
                 oldest = next(iter(self._large_bodies))
                 del self._large_bodies[oldest]
-                with suppress(
-                    OSError
-                ):  # SSLSocket.shutdown would switch the other thread to plaintext first.
+                # SSLSocket.shutdown would switch the other thread to plaintext first.
+                with suppress(OSError):
                     system.socket.SocketType.shutdown(oldest, system.socket.SHUT_RDWR)
             self._large_bodies[connection] = None
         try:
@@ -139,9 +138,8 @@ class RegistryHandler(WebHandler):
         if self.close_connection:
             self.send_header("Connection", "close")
         self.end_headers()
-        if (
-            self.command != "HEAD"
-        ):  # A list of schemas can have a gigabyte, so it is encoded twice and not kept.
+        # A list of schemas can have a gigabyte, so it is encoded twice and not kept.
+        if self.command != "HEAD":
             self.wfile.writelines([b"".join(buffered)] if length <= MAX_BUFFERED_BYTES else encode(response))
 
     def _read_body(self) -> bytes:

@@ -72,9 +72,8 @@ def read_kafkastore(
         values[JAAS] = jaas.section("KafkaClient") or ""
     with properties.naming_origins(PREFIX, *([""] if overrides else [])):
         client = ClientSettings(values)
-        make_connector(
-            client
-        )  # fails now, rather than at the first connection, if a key store or the credentials are unusable
+        # Fail now, rather than at the first connection, if a key store or the credentials are unusable.
+        make_connector(client)
     if properties.text(f"{PREFIX}connection.url"):
         if not (bootstrap_server or values.get(BOOTSTRAP_SERVERS)):
             fix = f"the registry does not use ZooKeeper; set {PREFIX}{BOOTSTRAP_SERVERS}"

@@ -66,9 +66,8 @@ class Properties:
         self._used.update(self.names(PROVIDERS))
 
     def _add(self, values: Mapping[str, str], origins: Mapping[str, str]) -> None:
-        for name in sorted(
-            values, key=lambda name: name not in ALIASES
-        ):  # the current name overrides an old one
+        # The current name overrides an old one.
+        for name in sorted(values, key=lambda name: name not in ALIASES):
             self.set(ALIASES.get(name, name), values[name], origins.get(name, name))
 
     def set(self, name: str, value: str, origin: str) -> None:

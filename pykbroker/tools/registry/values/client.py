@@ -290,9 +290,8 @@ class RegistryClient:
             raise SchemaUnavailable(str(error)) from None
 
     def _load_reference(self, path: str, depth: int) -> Schema:
-        return self.parse(
-            self._request(f"{path}?deleted=true"), depth
-        )  # old records may need a soft-deleted version
+        # Old records may need a soft-deleted version.
+        return self.parse(self._request(f"{path}?deleted=true"), depth)
 
     def _request(self, path: str, body: Document | None = None) -> Document:
         return self._request_as(dict, path, body)

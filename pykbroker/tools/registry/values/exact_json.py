@@ -181,9 +181,8 @@ def map_floats(value: Json, convert: Callable[[float], Any]) -> Json:
     if not isinstance(value, dict | list):
         return value
     copy = value.copy()
-    for key in (
-        value if isinstance(value, dict) else range(len(value))
-    ):  # a comprehension would need another frame
+    # A comprehension would need another frame.
+    for key in value if isinstance(value, dict) else range(len(value)):
         copy[key] = map_floats(value[key], convert)
     return copy
 

@@ -223,9 +223,8 @@ def new_message(schema: ProtobufSchema, indexes: Sequence[int]) -> Message:
             raise ValueError(
                 f"it selects message index {index}, but the schema has {len(types)} messages there"
             )
-        if types[
-            index
-        ].options.map_entry:  # Go's serializers count the entry types of maps, and Java's do not
+        # Go's serializers count the entry types of maps, and Java's do not.
+        if types[index].options.map_entry:
             types = sorted(types, key=lambda each: not each.options.map_entry)
         name = f"{name}.{types[index].name}".lstrip(".")
         types = types[index].nested_type

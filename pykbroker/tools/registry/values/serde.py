@@ -73,9 +73,8 @@ def decode(schema: Schema, frame: Frame, *, avro_json: bool = False, keep_field_
         ValueError: The data does not match the schema.
     """
     if isinstance(schema, AvroSchema):
-        if (
-            schema.root.kind == "bytes"
-        ):  # Confluent's serializers write a top-level bytes value without its length
+        # Confluent's serializers write a top-level bytes value without its length.
+        if schema.root.kind == "bytes":
             return format_bytes(schema.root, frame.data, avro_json)
         return AvroReader(frame.data, avro_json).read(schema.root)
     if schema.type == "JSON":

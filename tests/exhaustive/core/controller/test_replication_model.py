@@ -354,9 +354,8 @@ class History:
     def complete_reassignment(self, _: int) -> None:
         self.partition = maybe_complete_reassignment(self.partition, self._incarnations(), self._responsive())
         if len(self.partition.replicas) == 1:
-            self.partition = self.partition._replace(
-                isr_incarnations={}
-            )  # The znode stores no incarnation for a single replica.
+            # The znode stores no incarnation for a single replica.
+            self.partition = self.partition._replace(isr_incarnations={})
 
     def _incarnations(self) -> Incarnations:
         return incarnations_of(self.known)

@@ -111,9 +111,8 @@ async def test_last_record_of_each_key_is_applied_in_the_order_of_the_log(
             found = [(owner, value) for owner, each, value in machine.applied if each == key]
             expected = [(owner, value) for _, value, owner in entries]
             assert sorted(found, key=repr) == sorted(expected, key=repr)
-            if (
-                key in log.committed
-            ):  # An open transaction's record overrides only what was committed before it.
+            # An open transaction's record overrides only what was committed before it.
+            if key in log.committed:
                 older = [each for each in entries if each[0] < log.committed[key][0]]
                 assert found.index((None, log.committed[key][1])) == len(older)
 
@@ -156,8 +155,7 @@ def test_fast_parser_returns_the_key_or_leaves_it_to_the_full_one(
     key_end = data.index(key, HEADER_SIZE) + len(key) if key else HEADER_SIZE + 5
     for size in (*range(HEADER_SIZE, HEADER_SIZE + 6), key_end):
         assert first_key(data[:size], HEADER_SIZE, size) is None
-    for delta_at in (
-        (2, 3) if len(data) < HEADER_SIZE + 64 else ()
-    ):  # The deltas of the timestamp and of the offset.
+    # The deltas of the timestamp and of the offset.
+    for delta_at in (2, 3) if len(data) < HEADER_SIZE + 64 else ():
         shifted = data[: HEADER_SIZE + delta_at] + b"\2" + data[HEADER_SIZE + delta_at + 1 :]
         assert first_key(shifted, HEADER_SIZE, len(data)) is None

@@ -78,12 +78,10 @@ class History:
         self.start = self.high_watermark = self.end = self.epoch_start = self.leadership_start = (
             self.sequence
         ) = 0
-        self.transactions: list[
-            list[int]
-        ] = []  # The first offset of each, and that of its marker if it has one.
-        self.fetched: dict[
-            int, tuple[int, int]
-        ] = {}  # The log start and end offsets that followers reported.
+        # The first offset of each, and that of its marker if it has one.
+        self.transactions: list[list[int]] = []
+        # The log start and end offsets that followers reported.
+        self.fetched: dict[int, tuple[int, int]] = {}
         self.previous_end: dict[int, int] = {}  # The log end offset at the last fetch of each follower.
         self.awaited = set(self.replicas)  # The replicas that the high watermark waits for.
         self.waits: list[Wait] = []

@@ -128,9 +128,8 @@ def test_log_append_time_of_a_wrapper_applies_to_all_inner_messages(codec: Codec
 
 
 def test_v1_inner_offsets_are_relative_to_the_wrapper_offset() -> None:
-    inner = build_set(
-        1, [(3, 5, b"k", b"a"), (7, 6, b"k", b"b")]
-    )  # As after compaction: a gap, and no offset 0.
+    # As after compaction: a gap, and no offset 0.
+    inner = build_set(1, [(3, 5, b"k", b"a"), (7, 6, b"k", b"b")])
     for offset, expected in ((107, [103, 107]), (7, [3, 7]), (0, [3, 7])):
         wrapper = build_wrapper(inner, Codec.GZIP, 1, offset, 6)
         assert [message.offset for message in read_all_messages(wrapper)] == expected

@@ -49,10 +49,8 @@ class Responses:
         self._entries: dict[tuple[int, str], tuple[Any, str]] = {}  # The struct keeps its ID in use.
 
     def install(self, patch: pytest.MonkeyPatch) -> None:
-        from pykbroker_conformance.frame import (
-            api_name,
-            connection,
-        )  # After conftest.py has set up assertions.
+        # After conftest.py has set up assertions.
+        from pykbroker_conformance.frame import api_name, connection
 
         parse = connection.parse_response
 

@@ -23,9 +23,8 @@ def case_name(node_id: str) -> str:
 
 def distance(item: pytest.Item, apis: frozenset[str]) -> int:
     """Return 0 for a case that tests one of these APIs, 1 if it sends one, 2 for other cases and 3 for scenarios."""
-    from pykbroker_conformance.frame.cases import (
-        api_name,
-    )  # Imported late, so that conftest.py can register assertion rewriting first.
+    # Imported late, so that conftest.py can register assertion rewriting first.
+    from pykbroker_conformance.frame.cases import api_name
     from pykbroker_conformance.frame.check_results import case_of
 
     case = case_of(item)

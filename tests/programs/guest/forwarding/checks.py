@@ -94,9 +94,8 @@ def test_documented_requests_have_the_status_of_the_engine() -> None:
 
 
 def test_proxy_works_and_is_hidden(engine: DockerClient) -> None:
-    since = engine.containers.list(all=True, sparse=True)[0].attrs[
-        "Created"
-    ]  # the fixture's, by the engine's clock
+    # When the fixture's container was created, by the engine's clock.
+    since = engine.containers.list(all=True, sparse=True)[0].attrs["Created"]
     with forwarded() as session, client_of(session) as client:
         client.networks.create("net")
         client.containers.run(APACHE, name="kafka", network="net", detach=True)

@@ -55,9 +55,8 @@ class Operator:
         self.ledger = Ledger(cluster, log)
         self._started = {each: trio.CancelScope() for each in BROKERS}  # The nodes that run or are starting.
         self._backups: dict[int, dict[str, bytes]] = {}
-        self._replaced: set[int] = (
-            set()
-        )  # The nodes whose disks were replaced since the cluster was last healthy.
+        # The nodes whose disks were replaced since the cluster was last healthy.
+        self._replaced: set[int] = set()
         self._damaged: set[int] = set()  # The nodes that have lost power or an unclean election since then.
         self._lowest_min_isr = min(plan.min_isr, plan.replicas)
         self._healthy_since = math.inf

@@ -193,9 +193,8 @@ class History:
             except ZkError as error:
                 if error.code not in (ConnectionLoss.code, StorageError.code):
                     raise
-            if (
-                client.state is KeeperState.CLOSED
-            ):  # The session of a client of all servers moves between them.
+            # The session of a client of all servers moves between them.
+            if client.state is KeeperState.CLOSED:
                 client = self.ensemble.new_client(*self.rng.choice(([server], self.ensemble.servers)))
 
     async def _create(self, client: ClientStore) -> None:

@@ -63,9 +63,8 @@ def test_follower_under_steady_load_stays_in_the_isr() -> None:
     leader = leader_state((1, 2))
     end = 0
     for now_ms in range(0, 5_000, 100):
-        fetch(
-            leader, 2, end, end + 10, now_ms
-        )  # The follower fetches what was appended since its last fetch.
+        # The follower fetches what was appended since its last fetch.
+        fetch(leader, 2, end, end + 10, now_ms)
         end += 10
         assert leader.shrink_or_expand_isr(0, end, now_ms, ALL[:2]) is None
 

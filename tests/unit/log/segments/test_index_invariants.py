@@ -54,9 +54,8 @@ def check_indexes(disk: MemoryDisk, segment: LogSegment, interruptions: int) -> 
     assert segment.first_timestamp() == (headers[0].max_timestamp if headers else -1)
     assert segment.next_offset() == (headers[max(headers)].next_offset if headers else base)
 
-    for wanted in range(
-        0, 70, 9
-    ):  # A lookup may skip only older batches, and scans no more than the index requires.
+    # A lookup may skip only older batches, and scans no more than the index requires.
+    for wanted in range(0, 70, 9):
         first = next((at for at, each in headers.items() if each.max_timestamp >= wanted), segment.size)
         assert segment.position_of_timestamp(wanted, base) <= first
     for position, header in headers.items():

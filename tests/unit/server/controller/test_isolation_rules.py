@@ -23,9 +23,8 @@ async def test_controller_resigns_after_two_checks_that_reach_a_minority(
         seeded_random(size),
         ClusterImage(brokers={each: BrokerImage(each, 1, ()) for each in range(size)}),
     )
-    reached = [
-        rng.randrange(size) for _ in range(200)
-    ]  # The number of other brokers that respond in each check.
+    # The number of other brokers that respond in each check.
+    reached = [rng.randrange(size) for _ in range(200)]
     resignations, closed = [], []
 
     def connect(broker: BrokerImage) -> Mock:

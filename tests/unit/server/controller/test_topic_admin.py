@@ -190,9 +190,8 @@ async def test_deletion_on_a_full_disk_hides_the_topics_and_completes_later(tmp_
         await create_topics(
             cluster, NewTopic("large", 1500, 1), NewTopic("small", 1, 1), NewTopic("kept", 1, 1)
         )
-        disk.capacity = (
-            disk.used_bytes + 500
-        )  # enough for the deletion markers, but not for removing the znodes
+        # This is enough for the deletion markers, but not for removing the znodes.
+        disk.capacity = disk.used_bytes + 500
         assert await cluster.controller.topics.delete(["large", "small"]) == [None, None]
         assert set(cluster.image.topics) == {"kept"}
         (rejected,) = await cluster.controller.topics.create([NewTopic("small", 1, 1)])

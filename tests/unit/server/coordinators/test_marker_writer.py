@@ -50,9 +50,8 @@ class Transaction:
             topic(OFFSETS_TOPIC),
         )
         self.marker = TxnMarker(Producer(5, 3), EndMarker(rng.random() < 0.5, 9), rng.choice((0, 1, 2)))
-        self.done: Counter[tuple[str, int]] = (
-            Counter()
-        )  # The final responses of brokers and of the coordinator.
+        # The final responses of brokers and of the coordinator.
+        self.done: Counter[tuple[str, int]] = Counter()
         self.invalidated: list[int] = []
         self.is_current = True
         self.writer = MarkerWriter(

@@ -93,9 +93,8 @@ async def test_starting_broker_loads_existing_tokens(tmp_path: Path) -> None:
 async def test_token_is_found_before_its_notification(tmp_path: Path) -> None:
     """A client may create a token on one broker and use it on another at once."""
     async with brokers(tmp_path, 1) as one:
-        unwatched = DelegationTokenManager(
-            one.store, one.clock, b"key", LIFETIMES, 60_000
-        )  # gets no notifications
+        # This manager gets no notifications.
+        unwatched = DelegationTokenManager(one.store, one.clock, b"key", LIFETIMES, 60_000)
         token = await one[0].create(ALICE, ALICE, (), -1)
         assert await unwatched.renew(ALICE, one[0].secret(token), 5_000) >= token.issued_ms + 5_000
         unknown = await raised_code(lambda: unwatched.renew(ALICE, b"nobody's", 1))

@@ -108,9 +108,8 @@ async def test_dirty_logs_are_compacted_and_old_files_deleted_later(
         nursery.cancel_scope.cancel()
     partition = broker.partition("t")
     active = partition.log.segments[-1].base_offset
-    assert (
-        partition.log.recovery_point >= active
-    )  # or a crash could lose the records that replaced the removed ones
+    # Otherwise a crash could lose the records that replaced the removed ones.
+    assert partition.log.recovery_point >= active
     below = [record.key for record in records_of(partition) if record.offset < active]
     assert table_of(partition) == table
     assert sorted(set(below)) == sorted(below)

@@ -33,9 +33,8 @@ def test_tcp_segments_are_reassembled_in_any_order(seed: int) -> None:
     first = rng.choice([0, 2**32 - 2500])
     cuts = [0, *sorted(rng.sample(range(1, 5000), 20)), 5000]
     segments = [*pairwise(cuts)]
-    segments += [
-        (start, min(end + 100, 5000)) for start, end in rng.sample(segments, 10)
-    ]  # Retransmissions that overlap the next segment.
+    # Retransmissions that overlap the next segment.
+    segments += [(start, min(end + 100, 5000)) for start, end in rng.sample(segments, 10)]
     rng.shuffle(segments)
     reassembler = TcpReassembler()
     reassembler.begin((first - 1) % 2**32)

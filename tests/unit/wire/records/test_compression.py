@@ -136,9 +136,8 @@ def test_truncated_input_never_yields_the_whole_content(codec: Codec) -> None:
     whole = decompress(codec, packed)
     for cut in range(len(packed)):
         try:
-            assert len(decompress(codec, packed[:cut])) < len(
-                whole
-            )  # Snappy cannot detect a truncation between blocks.
+            # Snappy cannot detect a truncation between blocks.
+            assert len(decompress(codec, packed[:cut])) < len(whole)
         except CorruptBatch:
             continue
 

@@ -170,9 +170,8 @@ def test_validation_accepts_complete_records_only_with_the_exact_count(records: 
 def test_non_consecutive_offset_deltas_are_reported() -> None:
     header = read_header(SAMPLE)
     data = bytearray(SAMPLE[61:])
-    assert (
-        data[4] == 0
-    )  # The offset delta follows the length (2 bytes), the attributes and the timestamp delta.
+    # The offset delta follows the length (2 bytes), the attributes and the timestamp delta.
+    assert data[4] == 0
     data[4] = 2
     assert not summarize_records(bytes(data), header).has_consecutive_offsets
 

@@ -69,9 +69,8 @@ class StartCommand:
     output: str = field(default="", compare=False)
     exit_status: int | None = field(default=None, compare=False)
     argv: list[str] = field(default_factory=list, compare=False)
-    _original: Service | None = field(
-        default=None, compare=False, repr=False
-    )  # None if there is nothing to finish
+    # This is None if there is nothing to finish.
+    _original: Service | None = field(default=None, compare=False, repr=False)
 
     @property
     def is_waiting(self) -> bool:
@@ -239,8 +238,7 @@ class _Planner(ImageSystem):
             if UNKNOWN not in value:
                 if value != self.image_variables.get(name) or name in self.service.environment:
                     variables[name] = value
-            elif name.startswith(SERVER_PREFIXES) and not name.endswith(
-                "CLUSTER_ID"
-            ):  # the broker generates an ID
+            elif name.startswith(SERVER_PREFIXES) and not name.endswith("CLUSTER_ID"):
+                # The broker generates an ID.
                 self.problems.append(str(UnknownValue(name)))
         return variables | ({"CLUSTER_ID": self._cluster_id} if self._cluster_id else {})

@@ -57,9 +57,8 @@ class ScriptFiles:
         files = self.container
         if path in SOCKET_TABLES or files.is_file(path):
             return "file"
-        if files.is_dir(path) or (
-            files.mounts.get(path) and not files.is_hidden(path)
-        ):  # Docker creates a missing source.
+        # Docker creates a missing source.
+        if files.is_dir(path) or (files.mounts.get(path) and not files.is_hidden(path)):
             return "directory"
         if self._hides_image(path):
             return "missing"

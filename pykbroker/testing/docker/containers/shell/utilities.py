@@ -197,9 +197,8 @@ def _regular_expression(source: str, is_extended: bool) -> str:
         raise Unsupported(f"the regular expression {quoted(source)} is not supported")
     if is_extended:
         return source
-    source = re.sub(
-        r"(?<=[^\\(|\[])\^|(?<!\\)\$(?!$|\\[)|])", r"\\\g<0>", source
-    )  # Elsewhere they are no anchors.
+    # Elsewhere than at the start and the end, ^ and $ are no anchors.
+    source = re.sub(r"(?<=[^\\(|\[])\^|(?<!\\)\$(?!$|\\[)|])", r"\\\g<0>", source)
     return re.sub(
         r"\[[^\]]+\]|\\?[(){}|+?]|\\.",
         lambda found: found[0] if found[0][-1] not in "(){}|+?" else f"\\{found[0]}".removeprefix("\\\\"),

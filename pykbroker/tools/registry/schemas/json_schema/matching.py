@@ -33,9 +33,8 @@ def augment(
     start: int, partners: dict[int, int], free: list[int], has_edge: Callable[[int, int], bool]
 ) -> bool:
     """Match the left vertex `start` by a breadth-first search for an augmenting path. `free` is tried from its end."""
-    reached_by: dict[int, tuple[int, int] | None] = {
-        start: None
-    }  # The left and right vertex before it on the path.
+    # The left and right vertex before it on the path.
+    reached_by: dict[int, tuple[int, int] | None] = {start: None}
     queue = [start]
     for vertex in queue:  # The list grows during the loop.
         for position in reversed(range(len(free))):

@@ -17,9 +17,8 @@ class ValueIds:
     """
 
     def __init__(self) -> None:
-        self._by_content: dict[
-            str, int
-        ] = {}  # String keys, because a client can choose numbers with equal hashes.
+        # String keys, because a client can choose numbers with equal hashes.
+        self._by_content: dict[str, int] = {}
         self._by_identity: dict[int, int] = {}
         self._item_ids: dict[int, frozenset[int]] = {}
 

@@ -170,9 +170,8 @@ class SchemaDiff:
         if new.element is old.element or (new.file is self._reader.file and old.file is self._writer.file):
             return True
         if (new, old) not in self._imported_verdicts:
-            self._imported_verdicts[new, old] = (
-                True  # This ends the recursion if the message contains itself.
-            )
+            # This ends the recursion if the message contains itself.
+            self._imported_verdicts[new, old] = True
             count = len(self.differences)
             location = Location(f"#/{new.local_name.replace('.', '/')}", new.full_name, old.full_name)
             self._compare_messages(new.element, old.element, location)
