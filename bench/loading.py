@@ -1,5 +1,4 @@
-"""Measure how long a restarted broker takes to load transactions or offsets, and the latency of other requests
-meanwhile.
+"""Measure how long a restarted broker loads transactions or offsets, and the latency of other requests meanwhile.
 
     python bench/loading.py [--ids 100000] [--transactions 1]
     python bench/loading.py --commits 1000000 [--compacted]

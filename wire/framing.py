@@ -1,8 +1,7 @@
 """Framing: each request and response is preceded by its length, an int32.
 
-The length is validated before its frame is awaited. The buffer holds only bytes that have arrived, so announcing a
-large frame allocates nothing. Other protocols are recognized by their first four bytes. Kafka counterpart:
-NetworkReceive.
+The length is validated before its frame is awaited. The buffer holds only bytes that have arrived, so announcing a large
+frame allocates nothing. Other protocols are recognized by their first four bytes. Kafka counterpart: NetworkReceive.
 """
 
 from __future__ import annotations

@@ -1,8 +1,7 @@
 """Resolve a declaration to its shape in one version: the fields in wire order, each with its encoding.
 
-A shape is plain data, from which both the generated code (codegen.py) and the reference Struct (primitives.py) derive.
-The reference is created only on demand, because importing construct takes longer than generating all code for a
-command.
+A shape is plain data, from which both the generated code (codegen.py) and the reference Struct (primitives.py) derive. The
+reference is created only on demand, because importing construct takes longer than generating all code for a command.
 """
 
 from __future__ import annotations

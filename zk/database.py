@@ -462,8 +462,8 @@ class Database:
     async def _take_snapshot(self) -> None:
         """Write a snapshot in a worker thread.
 
-        A failure is harmless, because the log has everything. The next attempt follows after the usual number of
-        transactions.
+        A failure is harmless, because the log has everything. The next attempt follows after the
+        usual number of transactions.
         """
         self._snapshotting = trio.Event()
         try:

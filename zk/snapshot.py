@@ -6,9 +6,9 @@
     znodes      path, data, ACL number and StatPersisted, parents first; the root's path is "", and "/" ends the list
     seal        the Adler-32 of everything before it (8), and the string "/"
 
-Newer ZooKeeper releases append a digest and the zxid after the seal, which are ignored. Snapshots written here are
-consistent. ZooKeeper's are fuzzy: they may contain later transactions than their name says, and replaying the log makes
-them consistent.
+Newer ZooKeeper releases append a digest and the zxid after the seal, which are ignored. Snapshots written here
+are consistent. ZooKeeper's are fuzzy: they may contain later transactions than their name says, and replaying the
+log makes them consistent.
 
 Loading a snapshot is most of a store's startup, so that loop is optimized by hand, to 2-3 us per znode.
 """

@@ -1,8 +1,8 @@
 """The registered watches, and which of them an event triggers (WatchManager).
 
-As in ZooKeeper there are two tables: data watches, set by getData and exists, and child watches. A watcher is any hashable
-value. Registering it twice for a path and table has no further effect, and it gets each event once even if it is in both
-tables.
+As in ZooKeeper there are two tables: data watches, set by getData and exists, and child watches. A watcher is any
+hashable value. Registering it twice for a path and table has no further effect, and it gets each event once even if it
+is in both tables.
 
     event                  triggers
     NODE_CREATED           the path's data watches, which `exists` set while it was missing

@@ -22,9 +22,7 @@ def wait_gone(driver: Driver, topic: str) -> None:
 
 
 def create_again(driver: Driver, topic: str) -> None:
-    """Create the topic, with retries. In ZooKeeper mode, a deleted topic's name stays in use briefly after it is
-    unlisted.
-    """
+    """Create the topic, with retries. In ZooKeeper mode, a deleted topic keeps its name briefly after it is unlisted."""
     deadline = time.monotonic() + 10
     while True:
         try:
@@ -94,9 +92,7 @@ def test_more_partitions(driver: Driver, make_topic: MakeTopic) -> None:
 
 
 def test_topic_settings(driver: Driver, make_topic: MakeTopic) -> None:
-    """A client can describe a topic's overrides and defaults, and alter a config. An invalid value returns
-    INVALID_CONFIG.
-    """
+    """A client can describe a topic's overrides and defaults, and alter one. An invalid value gets INVALID_CONFIG."""
     topic = make_topic("settings", 1, {"retention.ms": "86400000"})
     configs = driver.topic_configs(topic)
     assert configs["retention.ms"] == "86400000"
@@ -131,9 +127,7 @@ def test_settings_of_nothing(driver: Driver, fresh_name: Names) -> None:
 
 
 def test_deleted_records(driver: Driver, make_topic: MakeTopic) -> None:
-    """DeleteRecords advances the log start offset (for -1, to the high watermark), and new records continue at the log
-    end.
-    """
+    """DeleteRecords advances the log start offset (for -1, to the high watermark), and the log end offset stays."""
     topic = make_topic("trim", 2)
     driver.produce(topic, [Message(b"%d" % i, partition=i % 2) for i in range(40)])
     assert driver.delete_records(topic, {0: 7}) == {0: 7}
@@ -146,9 +140,7 @@ def test_deleted_records(driver: Driver, make_topic: MakeTopic) -> None:
 
 
 def test_group_lifecycle(driver: Driver, make_topic: MakeTopic, fresh_name: Names) -> None:
-    """A group is listed and Stable while it has members, is Empty after they leave, and can then be deleted with its
-    offsets.
-    """
+    """A group is listed and Stable with members, is Empty after they leave, and can then be deleted with its offsets."""
     topic, name = make_topic("watched", 2), fresh_name("group")
     driver.produce(topic, [Message(b"x", partition=i % 2) for i in range(10)])
     with Group(driver, name, topic) as group:

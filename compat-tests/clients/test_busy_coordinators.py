@@ -1,7 +1,7 @@
 """Client libraries must recover from the errors of a coordinator that is loading or unavailable.
 
-The error code depends on the API version that the library uses. The injected faults and the broker itself both take it
-from `pykbroker/api/error_codes.py`.
+The error code depends on the API version that the library uses. The injected faults and the broker itself both
+take it from `pykbroker/api/error_codes.py`.
 """
 
 from __future__ import annotations

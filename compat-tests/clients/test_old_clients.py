@@ -44,9 +44,7 @@ def _old_versions_are_served(broker: Any) -> None:
 def test_old_kafka_python(
     driver: Driver, make_topic: MakeTopic, fresh_name: Names, release: str, broker_version: str
 ) -> None:
-    """Old kafka-python can produce, consume, commit, list offsets and join a group, and a current client reads its
-    records.
-    """
+    """Old kafka-python can produce, consume, commit, list offsets and join a group. A new client reads its records."""
     topic = make_topic("old")
     try:
         seen = old_libraries.run(

@@ -14,9 +14,8 @@ Names = Callable[[str], str]
 class MakeTopic:
     """A callable that creates a topic through the client under test and waits for its leaders.
 
-    If the library cannot set topic configs, the suite's own client creates the topic. Waiting matters because Kafka
-    responds to CreateTopics before the partitions exist, and a non-idempotent producer could reorder or lose its first
-    batches.
+    If the library cannot set topic configs, the suite's own client creates the topic. Waiting matters because Kafka responds
+    to CreateTopics before the partitions exist, and a non-idempotent producer could reorder or lose its first batches.
     """
 
     def __init__(self, driver: Driver, fresh_name: Names, broker_info: BrokerInfo) -> None:

@@ -1,8 +1,7 @@
 """The `case` decorator, and the exceptions that skip a check.
 
-A case is a pytest function that tests one statement about Kafka's behavior. At collection it expands into one check for
-each API version in its range that `wire` declares. The broker's ApiVersions response decides at run time whether a
-check runs.
+A case is a pytest function that tests one statement about Kafka's behavior. At collection it expands into one check for each
+API version in its range that `wire` declares. The broker's ApiVersions response decides at run time whether a check runs.
 """
 
 from __future__ import annotations

@@ -5,9 +5,9 @@
     connection.send(MetadataRequest(), 9)
     response = connection.receive()  # Responses arrive in request order.
 
-Every response is validated before a case sees it: the correlation ID must be that of the oldest outstanding request,
-header and body must match the version's schema, no bytes may follow, and all common clients must be able to read its
-records (strict/).
+Every response is validated before a case sees it: the correlation ID must be that of the oldest outstanding
+request, header and body must match the version's schema, no bytes may follow, and all common clients must be able
+to read its records (strict/).
 """
 
 from __future__ import annotations

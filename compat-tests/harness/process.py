@@ -1,8 +1,7 @@
 """Brokers as child processes.
 
-A subclass of `BrokerProcess` supplies the command. The address is chosen at the first start and kept, so that clients
-find the broker after a restart. Output goes to a log file in the work directory. `close()` also runs at interpreter
-exit.
+A subclass of `BrokerProcess` supplies the command. The address is chosen at the first start and kept, so that clients find
+the broker after a restart. Output goes to a log file in the work directory. `close()` also runs at interpreter exit.
 """
 
 from __future__ import annotations
@@ -275,8 +274,7 @@ class BrokerProcess(ABC):
 class PykbrokerProcess(BrokerProcess):
     """A `pykbroker serve` process with its own data directory.
 
-    `protocols` requests additional listeners, such as SSL. `listeners` then holds their addresses, and `ca_file` their
-    CA.
+    `protocols` requests additional listeners, such as SSL. `listeners` then holds their addresses, and `ca_file` their CA.
     """
 
     name = "pykbroker"

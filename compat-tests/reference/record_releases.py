@@ -2,9 +2,9 @@
 
 python compat-tests/reference/record_releases.py [--only behavior|races] [3.9.2 ...]
 
-Starts each release in KRaft mode and, before 4.0, in ZooKeeper mode, one broker at a time, and rewrites its files in
-pykbroker/config/releases and tests/exhaustive/config/verdicts. Record the races on a busy machine, where they are
-most frequent.
+Starts each release in KRaft mode and, before 4.0, in ZooKeeper mode, one broker at a time, and rewrites its
+files in pykbroker/config/releases and tests/exhaustive/config/verdicts. Record the races on a busy machine,
+where they are most frequent.
 To add a release, add it to RELEASES in kafka.py and run this command.
 """
 

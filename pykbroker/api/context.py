@@ -71,8 +71,8 @@ class Context:
         skips_idle_partitions: A fetch session does not read the partitions that have not changed.
         has_task: The handler runs in a task of its own. That is false only inside `eager.start`.
         is_large: The request or its response is large, so slow steps run in worker threads.
-        broker_list_cache: The image's brokers, and the broker list for Metadata responses that was built from them for this
-            client.
+        broker_list_cache: The image's brokers, and the broker list for Metadata responses that was built from
+            them for this client.
         fetch_waiter: The waiter of the last cached Fetch, which may still be registered with its partitions.
         follower_progress: What the last response reported to a follower that got no fetch session.
         has_fetched_nothing: The last Fetch found no records, and included a leader that is cut off (stranded_clients.py).
@@ -156,8 +156,8 @@ class Context:
     def allows(self, operation: AclOperation, kind: ResourceType, name: str) -> bool:
         """Return whether the client may perform the operation on the resource.
 
-        Handlers need this only for resources that the request does not name. authorization.py has already checked the
-        others.
+        Handlers need this only for resources that the request does not name. authorization.py has
+        already checked the others.
         """
         rights = self.broker.client_authorizer
         return rights is None or rights.allows(self.connection, operation, kind, name)
@@ -183,9 +183,9 @@ class Context:
     def mutation_quota(self, strict_since: int) -> Callable[[int], None]:
         """Return a function that charges a number of partitions against the controller mutation quota.
 
-        It is called before the partitions are created or deleted. From request version `strict_since` on, it raises
-        THROTTLING_QUOTA_EXCEEDED if the quota is used up. Older clients do not know that error, so they proceed and are
-        throttled afterwards.
+        It is called before the partitions are created or deleted. From request version `strict_since` on, it
+        raises THROTTLING_QUOTA_EXCEEDED if the quota is used up. Older clients do not know that error, so they
+        proceed and are throttled afterwards.
         """
         return (
             no_quota

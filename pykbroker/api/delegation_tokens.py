@@ -1,8 +1,8 @@
 """Checks that the four delegation token APIs share.
 
-Anonymous clients may not use these APIs. Nor may a client that authenticated with a token, or a stolen token could be
-extended forever. Tokens are not resources that authorization.py can find in a request, so the handlers authorize access
-themselves.
+Anonymous clients may not use these APIs. Nor may a client that authenticated with a token, or a stolen token
+could be extended forever. Tokens are not resources that authorization.py can find in a request, so the
+handlers authorize access themselves.
 
 Kafka counterpart: KafkaApis.allowTokenRequests.
 """

@@ -3,10 +3,10 @@
     header -> decode -> authorize -> handle -> account -> encode
               '-------- or a cache --------'
 
-Every request takes these steps in `Dispatcher.serve`. Authorization, metrics and fault injection add their hooks to the
-steps of an API version at its first request (bound_apis.py). `account` charges the quotas, sets the throttle time and
-notifies the observers. The handler starts without a task (eager.py). If it has to wait, the last two steps run when it has
-finished.
+Every request takes these steps in `Dispatcher.serve`. Authorization, metrics and fault injection add their hooks to
+the steps of an API version at its first request (bound_apis.py). `account` charges the quotas, sets the throttle time
+and notifies the observers. The handler starts without a task (eager.py). If it has to wait, the last two steps run
+when it has finished.
 
 An unsupported API key or version, or a body that cannot be parsed, closes the connection with one log line (ProtocolError),
 because such a client could not read any response. The exception is an ApiVersions request that is too new (KIP-511): its

@@ -1,9 +1,9 @@
 """Generic access to the topics, partitions, groups and transactional IDs in requests and responses.
 
 Everything here relies on the field names in wire/messages, so no API needs code of its own. For example, a topic list
-is a field named in `TOPIC_LISTS`, and its entries have a topic name or ID and possibly a partition list. Authorization
-(authorization.py) and fault injection (pykbroker.testing) use this to split a request, handle one part, and merge the
-responses.
+is a field named in `TOPIC_LISTS`, and its entries have a topic name or ID and possibly a partition list.
+Authorization (authorization.py) and fault injection (pykbroker.testing) use this to split a request, handle one part,
+and merge the responses.
 """
 
 from __future__ import annotations

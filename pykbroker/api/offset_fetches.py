@@ -1,10 +1,9 @@
 """Fetch a group's committed offsets on any broker, forwarding the request to the coordinator if necessary.
 
 When OffsetFetch returns NOT_COORDINATOR or COORDINATOR_NOT_AVAILABLE, a librdkafka consumer (seen with 2.16) stalls
-permanently. It keeps sending heartbeats, so it keeps its partitions, but it never retries. Apache Kafka returns these
-errors whenever a coordinator moves during a rebalance, which happens when brokers start and stop. The only code that
-librdkafka retries is COORDINATOR_LOAD_IN_PROGRESS, and it retries on the same broker, as do Java consumers that send no
-heartbeats.
+permanently. It keeps sending heartbeats, so it keeps its partitions, but it never retries. Apache Kafka returns these errors
+whenever a coordinator moves during a rebalance, which happens when brokers start and stop. The only code that librdkafka
+retries is COORDINATOR_LOAD_IN_PROGRESS, and it retries on the same broker, as do Java consumers that send no heartbeats.
 
 So OffsetFetch reports every coordinator problem with that code, and the retry must be able to succeed on this broker. A
 broker that is not the group's coordinator therefore forwards the request.

@@ -2,9 +2,9 @@
 
     READ.on(GROUP), READ.on(TOPIC)        OffsetCommit needs READ on the group and on each topic that it names
 
-The operations, the resource types and their codes are Kafka's, and the permissions are those that KafkaApis and
-ControllerApis check. named_resources.py finds the resources in a request. The predicates below make a permission
-conditional.
+The operations, the resource types and their codes are Kafka's, and the permissions are those that
+KafkaApis and ControllerApis check. named_resources.py finds the resources in a request. The predicates
+below make a permission conditional.
 """
 
 from __future__ import annotations

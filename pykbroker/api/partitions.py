@@ -1,7 +1,7 @@
 """Helpers for requests with one result per partition, where one partition's error does not affect the others.
 
-A handler catches `PARTITION_ERRORS` around each partition, and nothing else. Any other exception is a bug, which the
-dispatcher handles.
+A handler catches `PARTITION_ERRORS` around each partition, and nothing else. Any other exception is a bug,
+which the dispatcher handles.
 """
 
 from __future__ import annotations

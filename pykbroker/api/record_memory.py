@@ -4,8 +4,8 @@ A response is charged to the pool for responses only once it is complete (server
 built at the same time. So each holds at most `SEND_ABOVE` bytes of records. For the rest, it refers to file slices, which
 the connection reads while sending. Two shortages change that:
 
-- A slice keeps its file open. While file descriptors are scarce, a response is read into memory instead, and ends after
-  `MAX_IN_MEMORY_BYTES`.
+- A slice keeps its file open. While file descriptors are scarce, a response is read into memory instead,
+  and ends after `MAX_IN_MEMORY_BYTES`.
 - While unread responses crowd the memory, all records stay in their files. If descriptors are scarce too, a response has
   the records of only one partition.
 """

@@ -166,8 +166,8 @@ class QuotaUsage:
         """Charge `count` partitions that are about to be created or deleted.
 
         Args:
-            is_strict: The request's version knows THROTTLING_QUOTA_EXCEEDED. Older clients proceed and are throttled
-                afterwards.
+            is_strict: The request's version knows THROTTLING_QUOTA_EXCEEDED. Older clients proceed
+                and are throttled afterwards.
 
         Raises:
             ApiError: THROTTLING_QUOTA_EXCEEDED, if earlier mutations have used up the quota.

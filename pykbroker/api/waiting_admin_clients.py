@@ -1,10 +1,9 @@
 """Disconnect admin clients that are waiting for a former controller.
 
 A librdkafka admin client looks up the controller once, when it connects. If that broker is hung or dead, or if there
-was no controller, the client waits for its own timeout of a minute, even though a new controller has long been elected.
-It looks again only after a reconnect. So the broker closes a connection if its last request was a Metadata request
-without topics and the controller has changed since. Nothing is lost: no request is in progress, and all clients
-reconnect.
+was no controller, the client waits for its own timeout of a minute, even though a new controller has long been elected. It
+looks again only after a reconnect. So the broker closes a connection if its last request was a Metadata request without
+topics and the controller has changed since. Nothing is lost: no request is in progress, and all clients reconnect.
 """
 
 from __future__ import annotations

@@ -94,8 +94,7 @@ def server_properties(
 def _read_file_variables(
     environ: Mapping[str, str], files: FileView
 ) -> tuple[dict[str, str], dict[str, str]]:
-    """Replace each KAFKA_X_FILE by KAFKA_X with the file's content. Also return a map from each such KAFKA_X to its
-    source.
+    """Replace each KAFKA_X_FILE by KAFKA_X with the file's content. Also return a map from each such KAFKA_X to its source.
 
     Only variables that the broker reads are replaced: KAFKA_SSL_CA_FILE may belong to another program.
     """

@@ -4,8 +4,7 @@ In apache/kafka and Confluent's image, variables that end in FILENAME name a sto
 end in CREDENTIALS name a password file there. The others are Bitnami's: KAFKA_TLS_CLIENT_AUTH sets ssl.client.auth for
 all listeners, and KAFKA_TLS_LISTENER_CLIENT_AUTH sets it for one.
 
-Stores are also found at the paths where Bitnami's image looks for them. That image requires client certificates by
-default.
+Stores are also found at the paths where Bitnami's image looks for them. That image requires client certificates by default.
 """
 
 from __future__ import annotations

@@ -1,8 +1,7 @@
 """Parsing of listeners (NAME://HOST:PORT) and of their security protocols.
 
-listener.security.protocol.map gives each name's protocol. A name that is itself a protocol needs no entry. The
-listeners in controller.listener.names (usually CONTROLLER) serve the metadata quorum (kraft_quorum.py), not Kafka
-clients.
+listener.security.protocol.map gives each name's protocol. A name that is itself a protocol needs no entry. The listeners in
+controller.listener.names (usually CONTROLLER) serve the metadata quorum (kraft_quorum.py), not Kafka clients.
 """
 
 from __future__ import annotations

@@ -1,9 +1,8 @@
 """Translate Bitnami's SASL environment variables, and the JAAS files of all images, into settings (see environ.py).
 
-KAFKA_CLIENT_USERS and KAFKA_CLIENT_PASSWORDS define users for both PLAIN and SCRAM, and enable both.
-KAFKA_INTER_BROKER_USER and KAFKA_INTER_BROKER_PASSWORD add the user with which this broker authenticates to others. A
-JAAS file, named by -Djava.security.auth.login.config=FILE in KAFKA_OPTS, overrides them and can have a section per
-listener.
+KAFKA_CLIENT_USERS and KAFKA_CLIENT_PASSWORDS define users for both PLAIN and SCRAM, and enable both. KAFKA_INTER_BROKER_USER
+and KAFKA_INTER_BROKER_PASSWORD add the user with which this broker authenticates to others. A JAAS file, named by
+-Djava.security.auth.login.config=FILE in KAFKA_OPTS, overrides them and can have a section per listener.
 """
 
 from __future__ import annotations
@@ -97,8 +96,7 @@ def krb5_settings(variables: Mapping[str, str]) -> list[PropertyLine]:
 def jaas_file_settings(java_options: str, files: FileView) -> dict[str, tuple[str, str]]:
     """Return the broker settings in the JAAS file that the JVM options name.
 
-    A missing file is an error only if a listener needs it, because the variable may have been copied from another
-    machine.
+    A missing file is an error only if a listener needs it, because the variable may have been copied from another machine.
     """
     named = re.search(JAAS_FILE, java_options)
     if named is None:

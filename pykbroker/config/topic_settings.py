@@ -69,8 +69,8 @@ class TopicSettings:
     def decompression_limit(self) -> int:
         """The most that the broker decompresses into memory at once: a record, or a whole message set of an old client.
 
-        A low limit for one record must not reject a message set of many small ones, so only a higher value than the default
-        changes this.
+        A low limit for one record must not reject a message set of many small ones, so only a higher value than
+        the default changes this.
         """
         return max(self.max_decompressed_message_bytes, DEFAULT_DECOMPRESSED_BYTES)
 

@@ -18,8 +18,8 @@ A machine never waits, reads a clock or generates a random number:
   applied before it is committed, and the result arrives as a command. Effects are lost with the process, so `on_loaded`
   requests again those that must complete.
 
-The machines are in core/groups, core/transactions and core/share_state. Kafka counterparts: CoordinatorShard and
-CoordinatorResult.
+The machines are in core/groups, core/transactions and core/share_state. Kafka
+counterparts: CoordinatorShard and CoordinatorResult.
 """
 
 from __future__ import annotations

@@ -23,8 +23,8 @@ class SaslCredentials(NamedTuple):
     """A SASL mechanism and its credentials.
 
     Attributes:
-        create_client: Returns the `SaslClient` for one connection to a host, or an awaitable of it. Either can raise
-            OSError.
+        create_client: Returns the `SaslClient` for one connection to a host, or an awaitable of it.
+            Either can raise OSError.
         on_rejected: Called after a server has rejected a client.
     """
 

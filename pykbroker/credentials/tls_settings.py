@@ -1,8 +1,7 @@
 """Building OpenSSL contexts from the `ssl.*` settings of a listener or a client. Kafka counterpart: DefaultSslEngineFactory.
 
-Listener-prefixed settings override the general ones (config/listener_settings.py). The same key store and trust store
-are used when this broker connects to others. The functions raise ConfigError for unusable settings, unless they say
-otherwise.
+Listener-prefixed settings override the general ones (config/listener_settings.py). The same key store and trust store are
+used when this broker connects to others. The functions raise ConfigError for unusable settings, unless they say otherwise.
 """
 
 from __future__ import annotations

@@ -44,8 +44,7 @@ token has expired, so the recovery point does not move to 250.
 Unless a method says otherwise, it must be called from the one thread that owns the log. Nothing here waits or reads a
 clock, and any method that touches the disk can raise OSError.
 
-Kafka counterparts: UnifiedLog and LocalLog. Unlike in Kafka, the high watermark and read isolation belong to
-`Partition`.
+Kafka counterparts: UnifiedLog and LocalLog. Unlike in Kafka, the high watermark and read isolation belong to `Partition`.
 """
 
 from __future__ import annotations
@@ -387,8 +386,8 @@ class Log:
     ) -> LogAppendInfo | None:
         """Append batches with the offsets and epochs that the leader assigned. Ignore an incomplete last batch.
 
-        `file` is the result of `write_large_batches`, if the caller has just written them. Return None if there is no
-        complete batch.
+        `file` is the result of `write_large_batches`, if the caller has just written them. Return None if there
+        is no complete batch.
 
         Raises:
             ApiError: CORRUPT_MESSAGE, or INVALID_RECORD if the offsets are out of order.

@@ -41,8 +41,9 @@ def counter(name: str, help: str, values: float | Iterable[Sample]) -> Family:
 
 
 def quote_label(value: str) -> str:
-    """Quote and escape a label value. A long value is truncated and ends in a hash, so that distinct values stay
-    distinct.
+    """Quote and escape a label value.
+
+    A long value is truncated and ends in a hash, so that distinct values stay distinct.
     """
     if len(value) > MAX_LABEL_CHARS:
         digest = sha256(value.encode("utf-8", "replace")).hexdigest()[:16]

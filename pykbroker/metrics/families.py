@@ -342,8 +342,9 @@ def client_metrics(clients: PushedSamples, left_out: int) -> Iterator[Family]:
 
 
 def process_metrics(process: ProcessSample) -> Iterator[Family]:
-    """Yield the process metrics. Dashboards query the JVM's memory, threads and garbage collector, so those names are
-    used.
+    """Yield the process metrics.
+
+    Dashboards query the JVM's memory, threads and garbage collector, so those names are used.
     """
     figures, collector, idle = process
     version = labels(version=installed_version())

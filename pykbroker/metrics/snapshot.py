@@ -1,8 +1,7 @@
 """Collection of the partition and group state for one scrape, yielding to other tasks regularly.
 
-Each object is reported by one broker, so that sums over all brokers count nothing twice: a partition by its leader, a
-topic by the leader of its first partition, and a group by its coordinator. The controller reports partitions without a
-leader.
+Each object is reported by one broker, so that sums over all brokers count nothing twice: a partition by its leader, a topic
+by the leader of its first partition, and a group by its coordinator. The controller reports partitions without a leader.
 
 A group can consume partitions that other brokers lead. Their offsets then come from a local replica if there is one,
 and otherwise from the leader. If the leader does not respond in time, that partition's lag is omitted.

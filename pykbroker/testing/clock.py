@@ -1,7 +1,7 @@
 """A clock that tests control, with reproducible randomness.
 
-Trio's deadlines and the broker's clock must advance together, so a `VirtualClock` provides both: `trio.run(...,
-clock=clock.for_trio)`.
+Trio's deadlines and the broker's clock must advance together, so a `VirtualClock`
+provides both: `trio.run(..., clock=clock.for_trio)`.
 
 `TestClock` is the view from a test's thread. When its `advance` returns, everything that became due has finished. A
 single jump would not achieve that, because timers start other timers: the retention of a group's offsets begins only
@@ -86,8 +86,7 @@ class VirtualClock:
     Args:
         start_ms: The initial wall-clock time.
         rate: Virtual seconds per real second.
-        jumps: Jump to the next deadline whenever all tasks wait, so that a simulated day takes only as long as its
-            work.
+        jumps: Jump to the next deadline whenever all tasks wait, so that a simulated day takes only as long as its work.
         io: Tasks may wait for real sockets. Jumps are cheaper without it.
 
     Attributes:
@@ -156,8 +155,9 @@ class VirtualClock:
     async def advance_settled(
         self, seconds: float, before: Callable[[float], object] = lambda _seconds: None
     ) -> None:
-        """Advance the time in steps, and wait for everything that becomes due. `before` is called with each step's
-        length.
+        """Advance the time in steps, and wait for everything that becomes due.
+
+        `before` is called with each step's length.
         """
         from trio.testing import wait_all_tasks_blocked  # Some versions of Trio import pytest here (0.2 s).  # noqa: PLC0415
 
@@ -200,8 +200,7 @@ class TestClock:
 
         That includes retention, compaction, the expiry of delegation tokens and unused offsets, and the session and
         transaction timeouts of clients that have disconnected. Connected clients notice nothing: they keep their group
-        membership and their open transactions. Use `faults.expire_session` and `faults.expire_transaction` to end
-        those.
+        membership and their open transactions. Use `faults.expire_session` and `faults.expire_transaction` to end those.
 
         Clients still stamp their records with the real time, so later records are already old when they arrive. If one
         of them expires early for that reason, this issues a `KafkaTestWarning`.

@@ -210,8 +210,8 @@ class Cluster(DataApi):
         """Make a broker the partition's leader without stopping any, and return it when all brokers know that.
 
         Args:
-            to: The new leader or its ID. If it has no replica, it gets that of the old leader. The default is any other
-                running broker.
+            to: The new leader or its ID. If it has no replica, it gets that of the old leader. The default is
+                any other running broker.
 
         Raises:
             ApiError: There is no such partition.
@@ -233,8 +233,8 @@ class Cluster(DataApi):
     ) -> Broker:
         """Like `move_leader`, but for the coordinator of a group or a transactional ID.
 
-        All groups or IDs in the same partition of the internal topic move with it, and by default there is only one
-        partition.
+        All groups or IDs in the same partition of the internal topic move with it, and by default there
+        is only one partition.
         """
         __tracebackhide__ = True
         topic, partition = self._coordinator_partition(group, transactional_id)

@@ -204,9 +204,9 @@ def kafka_broker(request: pytest.FixtureRequest) -> Iterator[Broker]:
     `kafka_races`, and the option `--kafka-races`, apply to all fixtures. In pytest.ini, put each setting and each comment
     on its own line.
 
-    A test fails if a fault had no effect, if `records` read a topic that never existed, or if `wait_consumed` returned
-    although nothing was consumed. `kafka_strict = false` makes these warnings, and `true` fails for other likely
-    mistakes too.
+    A test fails if a fault had no effect, if `records` read a topic that never existed, or if `wait_consumed`
+    returned although nothing was consumed. `kafka_strict = false` makes these warnings, and `true` fails for
+    other likely mistakes too.
     """
     new_broker = load_broker()
     marker_arguments = merge_markers(request.node)

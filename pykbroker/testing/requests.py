@@ -91,8 +91,7 @@ class Request:
         at_ms: The broker's time when the request arrived, in milliseconds since the Unix epoch.
         body: The decoded request, with Kafka's field names in snake_case, such as `body.acks`.
         faults: The kinds of the faults that affected it.
-        errors: The distinct error names in its response, such as "MESSAGE_TOO_LARGE". It is empty until the response
-            exists.
+        errors: The distinct error names in its response, such as "MESSAGE_TOO_LARGE". It is empty until the response exists.
     """
 
     __slots__ = (

@@ -22,8 +22,8 @@ MAX_PAUSE_S = 0.2
 def eventually(condition: Callable[[], T], *, what: str | Callable[[], str] = "the condition") -> T:
     """Poll `condition`, and return its first true result.
 
-    Unlike the conformance suite's `eventually`, this lets an AssertionError end the wait, so `condition` can
-    check invariants.
+    Unlike the conformance suite's `eventually`, this lets an AssertionError end the wait, so
+    `condition` can check invariants.
 
     Args:
         what: What the test waits for, for the failure message. A function is called only at the deadline.

@@ -1,7 +1,7 @@
 """Fetch (key 1): read record batches, as a consumer or follower.
 
-v4 introduces record batches (KIP-98). v10 allows zstd (KIP-110). v13 uses topic IDs (KIP-516). v14 supports tiered
-storage (KIP-405).
+v4 introduces record batches (KIP-98). v10 allows zstd (KIP-110). v13 uses topic IDs (KIP-516). v14
+supports tiered storage (KIP-405).
 """
 
 from __future__ import annotations

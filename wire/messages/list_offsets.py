@@ -1,7 +1,7 @@
 """ListOffsets (key 2): look up offsets by timestamp.
 
-v0 returns segment offsets; later versions search record timestamps (KIP-79). v5 adds OFFSET_NOT_AVAILABLE (KIP-207).
-Special timestamps:
+v0 returns segment offsets; later versions search record timestamps (KIP-79). v5 adds
+OFFSET_NOT_AVAILABLE (KIP-207). Special timestamps:
 
 - -1: latest offset
 - -2: earliest offset

@@ -7,8 +7,8 @@ Down-conversion turns a batch into a message set with the same offsets, includin
 control batches cannot be represented and are dropped. A compressed batch becomes one wrapper message. An uncompressed batch
 becomes single messages, without those before the requested offset, because some clients rely on that.
 
-Both process one record at a time, so memory is bounded by the input and output bytes. Kafka's counterparts are LogValidator
-and RecordsUtil.
+Both process one record at a time, so memory is bounded by the input and output bytes. Kafka's counterparts
+are LogValidator and RecordsUtil.
 """
 
 from __future__ import annotations
@@ -56,9 +56,9 @@ def messages_to_batch(
 ) -> bytes:
     """Up-convert the result of `read_messages`, which is single messages or one wrapper, to a batch with base offset 0.
 
-    `limit` bounds the size of the records before compression. `check_cancelled` is called regularly, and can raise an
-    exception to end the conversion. Raises CorruptBatch or InvalidRecord, including its subclasses TooLarge and
-    UnsupportedCodec.
+    `limit` bounds the size of the records before compression. `check_cancelled` is called regularly, and
+    can raise an exception to end the conversion. Raises CorruptBatch or InvalidRecord, including its
+    subclasses TooLarge and UnsupportedCodec.
     """
     first = next(messages, None)
     if first is None:

@@ -150,9 +150,9 @@ def read_messages(data: bytes, *, verify: bool = True, base_offset: int = 0) -> 
 def decompress_wrapper(wrapper: Message, limit: int = DEFAULT_LIMIT) -> Iterator[Message]:
     """Yield the inner messages of a wrapper, with absolute offsets, and with its timestamp if that is LogAppendTime.
 
-    In v1 the base offset follows from the last message, so all sizes are scanned before the first message is yielded.
-    `limit` bounds the decompressed size. Raises CorruptBatch or InvalidRecord, including its subclasses TooLarge and
-    UnsupportedCodec.
+    In v1 the base offset follows from the last message, so all sizes are scanned before the first message is
+    yielded. `limit` bounds the decompressed size. Raises CorruptBatch or InvalidRecord, including its
+    subclasses TooLarge and UnsupportedCodec.
     """
     codec = wrapper.codec
     magic = wrapper.magic

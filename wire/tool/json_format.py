@@ -6,9 +6,8 @@
 
 `framed` adds a length prefix, and `prefixed` an int16 version. `header` is optional. Absent tagged fields are omitted.
 
-Bytes are {"text": "orders"} if they are printable UTF-8, or else {"hex": "00ff"}; input may also use {"base64":
-"AP8="}. A UUID is 22 base64 characters, as in Kafka's tools; input may also use dashes. NaN and infinity are {"hex":
-...}.
+Bytes are {"text": "orders"} if they are printable UTF-8, or else {"hex": "00ff"}; input may also use {"base64": "AP8="}. A
+UUID is 22 base64 characters, as in Kafka's tools; input may also use dashes. NaN and infinity are {"hex": ...}.
 
 If the fields cannot reproduce the input (an overlong varint, trailing bytes, a truncated message), `raw` holds the
 bytes in hex. It takes precedence when encoding.

@@ -13,9 +13,9 @@ would then win every election. So a server that has failed to follow a candidate
 votes for that candidate. If the others are a majority, they elect one of themselves in the meantime. A leader that
 has found no quorum, or has lost it, avoids itself, and votes for another server.
 
-Safety does not depend on the election: two servers may both believe that they lead. A leader does nothing until a quorum has
-accepted its epoch (leader.py), and only one of the two can achieve that. A lost, late or duplicated notification only
-costs time.
+Safety does not depend on the election: two servers may both believe that they lead. A leader does nothing until a
+quorum has accepted its epoch (leader.py), and only one of the two can achieve that. A lost, late or duplicated
+notification only costs time.
 """
 
 from __future__ import annotations

@@ -2,9 +2,9 @@
 
 follower.py shows the exchange of packets. A term has three phases:
 
-1. Discovery. The leader collects the accepted epochs of a quorum and picks a later one. A server that accepts it follows no
-   earlier leader, so only one of two rival leaders can proceed. No counted follower may have a later history than the
-   leader.
+1. Discovery. The leader collects the accepted epochs of a quorum and picks a later one. A server that accepts it
+   follows no earlier leader, so only one of two rival leaders can proceed. No counted follower may have a later
+   history than the leader.
 2. Synchronization. Each follower receives what it lacks and truncates what only it has. Once a quorum has acknowledged the
    leader's history, that history cannot be lost, and the epoch is established.
 3. Broadcast. The leader logs each write, proposes it to all followers, and commits it when a quorum has it on disk.
@@ -13,8 +13,8 @@ quorum.py defines a quorum, and explains how provisional servers become full mem
 
 Invariants:
 
-1. A committed transaction is in the logs of a quorum. So every later quorum has a server with it, and elections prefer
-   that one.
+1. A committed transaction is in the logs of a quorum. So every later quorum has a server with it, and
+   elections prefer that one.
 2. All logs that contain a committed zxid are identical up to it. Followers verify this with the leader's tree digest.
 3. The leader counts itself only for what its own disk has.
 4. A `sync` completes only after a quorum has replied to a ping that was sent after it. So a deposed leader completes none.

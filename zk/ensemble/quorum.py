@@ -13,9 +13,9 @@ A provisional server may lead only if the full members are not a majority. Its h
 lack committed transactions, because a standalone server assigns zxids that the ensemble also uses.
 
 A provisional server follows a leader like any other. It becomes a full member once every voter has acknowledged a
-transaction that was proposed after it joined. It then has everything that was committed before, and an epoch that its lost
-disk had accepted no longer matters: the candidate for that later epoch would not have acknowledged a transaction of this
-one.
+transaction that was proposed after it joined. It then has everything that was committed before, and an epoch that
+its lost disk had accepted no longer matters: the candidate for that later epoch would not have acknowledged a
+transaction of this one.
 
 Fewer than all voters would not do. A partitioned server may be a candidate for a later epoch and count on the acceptance of
 the lost disk. If the provisional server also counted for the others, one more acceptance would let that candidate lead

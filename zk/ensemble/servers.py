@@ -1,7 +1,7 @@
 """The client-facing servers of a leader and of a follower. Each handles reads itself, and the leader orders writes.
 
-The leader serves its clients as a standalone server does, except that responses wait for the commit and not only for the
-disk.
+The leader serves its clients as a standalone server does, except that responses wait for the commit and not
+only for the disk.
 
 A follower forwards writes and session requests to the leader, and continues with the client's next requests. The outcome
 returns to all servers as a transaction, even if it is a failure, and carries the session ID and the client's xid. The

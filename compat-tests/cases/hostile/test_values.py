@@ -151,9 +151,7 @@ def test_invalid_utf_8(kafka: Kafka, api: Message) -> None:
 
 @case(MetadataRequest, versions="9+", feature="tagged fields", why="KIP-482", differs="tagged-field-order")
 def test_the_same_unknown_tag_twice(kafka: Kafka, version: int) -> None:
-    """A duplicate unknown tag in the header is ignored, as in Kafka, or the broker closes the connection and keeps
-    serving.
-    """
+    """A duplicate unknown tag in the header is ignored, as in Kafka, or closes only that connection."""
     connection = kafka.connection()
     connection.send(MetadataRequest(topics=[]), version, header_tags=b"\x02\x01\x00\x01\x00")
     try:

@@ -1,7 +1,6 @@
 """AlterConfigs (key 33): replace a resource's whole configuration (KIP-133). Omitted keys revert to their defaults.
 
-It is deprecated in favour of IncrementalAlterConfigs, because two clients that each set one key undo each other's
-change.
+It is deprecated in favour of IncrementalAlterConfigs, because two clients that each set one key undo each other's change.
 """
 
 from __future__ import annotations

@@ -5,8 +5,7 @@ Versions:
 - v1 adds the throttle time.
 - v3 adds the client software's name and version (KIP-511), and features (KIP-584). It is flexible, but the response
   header stays at version 0, so that a client can read the response even if the broker does not know its version.
-- v4 allows supported features with a minimum level of 0 (KIP-1022). v3 omits them, because its clients cannot read
-  them.
+- v4 allows supported features with a minimum level of 0 (KIP-1022). v3 omits them, because its clients cannot read them.
 - v5 lets the client name the cluster and broker that it expects (KIP-1242). If a stale address or a proxy has led it
   elsewhere, it gets REBOOTSTRAP_REQUIRED and starts again from its bootstrap servers.
 """

@@ -1,7 +1,7 @@
 """ConsumerGroupHeartbeat (key 68): join or leave a consumer group, stay in it, and receive an assignment (KIP-848).
 
-Versions: in v1 the client generates its member ID (KIP-1082), and may subscribe with a regular expression that the
-broker evaluates.
+Versions: in v1 the client generates its member ID (KIP-1082), and may subscribe with a regular expression
+that the broker evaluates.
 """
 
 from __future__ import annotations

@@ -1,7 +1,6 @@
 """CreatePartitions (key 37): increase the partition count of topics (KIP-195). Each topic has its own result.
 
-`count` is the new total. As in CreateTopics, the partitions exist when the response is sent, so `timeout_ms` is
-ignored.
+`count` is the new total. As in CreateTopics, the partitions exist when the response is sent, so `timeout_ms` is ignored.
 
 Versions: v3 adds THROTTLING_QUOTA_EXCEEDED (KIP-599).
 """

@@ -1,7 +1,7 @@
 """DeleteGroups (key 42): delete empty groups and their committed offsets (KIP-229).
 
-Versions: v2 is flexible. v3 adds an error message for GROUP_DELETION_FAILED (KIP-1331), which applies only to streams
-groups.
+Versions: v2 is flexible. v3 adds an error message for GROUP_DELETION_FAILED (KIP-1331), which applies
+only to streams groups.
 """
 
 from __future__ import annotations

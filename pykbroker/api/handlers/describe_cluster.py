@@ -2,8 +2,7 @@
 
 No broker is ever reported as fenced, because a registration disappears with its broker's session.
 
-Versions: v1 adds endpoint_type, of which only brokers are supported (KIP-919). v2 can include fenced brokers
-(KIP-1073).
+Versions: v1 adds endpoint_type, of which only brokers are supported (KIP-919). v2 can include fenced brokers (KIP-1073).
 """
 
 from __future__ import annotations

@@ -3,8 +3,8 @@
 Each resource has its own result. A broker describes only itself, and an empty broker name selects the cluster-wide
 defaults. A null or empty key list selects all keys. As in Kafka, a group need not exist to be described.
 
-Versions: v0 reports only whether a value is the default. v1 adds its source and synonyms (KIP-226). v3 adds types and
-documentation (KIP-569).
+Versions: v0 reports only whether a value is the default. v1 adds its source and synonyms (KIP-226). v3 adds
+types and documentation (KIP-569).
 
 Kafka counterpart: ConfigHelper.
 """

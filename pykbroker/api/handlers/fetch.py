@@ -1,16 +1,15 @@
 """Fetch (key 1): read record batches for consumers and followers, waiting until there are enough.
 
-The handler opens the session, records a follower's progress, reads the partitions, and responds or waits. api/fetching has
-these steps, and `must_respond` in its delayed.py lists the reasons to respond. In a fetch session, the response omits
-unchanged partitions.
+The handler opens the session, records a follower's progress, reads the partitions, and responds or waits.
+api/fetching has these steps, and `must_respond` in its delayed.py lists the reasons to respond. In a fetch session,
+the response omits unchanged partitions.
 
 A follower reads up to the log end offset, and its fetch offset advances the high watermark. A fetch that has a replica ID,
 but not that broker's epoch, is rejected. Replica ID -2 reads as a consumer does, but no empty batch is skipped for it.
 
 Versions:
 
-- v0 to v3 return message sets (message_sets.py). Up to v2 the size limit applies even to the first batch. v3 adds
-  max_bytes.
+- v0 to v3 return message sets (message_sets.py). Up to v2 the size limit applies even to the first batch. v3 adds max_bytes.
 - v4 adds record batches and the isolation level, and v5 the log start offset.
 - v6 can return KAFKA_STORAGE_ERROR. Older clients get NOT_LEADER_OR_FOLLOWER, which they retry.
 - v7 adds fetch sessions (KIP-227), v9 the leader epoch (KIP-320), and v10 zstd.

@@ -5,8 +5,8 @@ instead, and clients retry for a second or two. An emulation returns that error 
 
 The key types are 0 (group), 1 (transaction) and 2 (share partition, with the key GROUP:TOPIC_ID:PARTITION).
 
-Versions: v1 adds the key type and error messages. v3 is flexible. v4 takes several keys (KIP-699). v6 adds share
-partitions (KIP-932).
+Versions: v1 adds the key type and error messages. v3 is flexible. v4 takes several keys (KIP-699). v6
+adds share partitions (KIP-932).
 """
 
 from __future__ import annotations

@@ -1,8 +1,7 @@
 """LeaveGroup (key 13): remove members from a group, at their own request or an administrator's.
 
-Versions: up to v2 the request has one member, whose error is the top-level error. v3 takes several members with an
-error for each, and can identify static members by instance ID alone (KIP-345). v4 is flexible. v5 adds the reason
-(KIP-800).
+Versions: up to v2 the request has one member, whose error is the top-level error. v3 takes several members with an error for
+each, and can identify static members by instance ID alone (KIP-345). v4 is flexible. v5 adds the reason (KIP-800).
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """ListGroups (key 16): list the groups that this broker coordinates.
 
-Versions: v3 is flexible. v4 adds the group state and a filter for it (KIP-518). v5 does the same for the group type
-(KIP-848).
+Versions: v3 is flexible. v4 adds the group state and a filter for it (KIP-518). v5 does the same for
+the group type (KIP-848).
 """
 
 from __future__ import annotations

@@ -4,8 +4,7 @@ The response is built from one metadata image without waiting, unless a requeste
 is then created first and is fully described in the same response. Kafka, and an emulation, return LEADER_NOT_AVAILABLE
 or UNKNOWN_TOPIC_OR_PARTITION instead, and the client retries.
 
-Each topic's entry is cached, because clients repeat their requests. A response with many topics is built in a worker
-thread.
+Each topic's entry is cached, because clients repeat their requests. A response with many topics is built in a worker thread.
 
 Versions:
 

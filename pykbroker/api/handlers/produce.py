@@ -6,9 +6,9 @@
               alone, that takes a flush (server/partitions/partition.py)
     acks=0    send no response; if an append fails, close the connection so that the producer notices
 
-The handler verifies the transaction if there is one, checks and appends each batch, waits until it is durable, and responds.
-api/producing has these steps. One partition's error does not affect the others. Kafka's counterpart is
-KafkaApis.handleProduceRequest.
+The handler verifies the transaction if there is one, checks and appends each batch, waits until it is
+durable, and responds. api/producing has these steps. One partition's error does not affect the others.
+Kafka's counterpart is KafkaApis.handleProduceRequest.
 
 Versions: 0-2 carry message sets, which the log converts; as in Kafka, they may also carry a v2 batch, even with zstd. 2: log
 append time. 3: v2 batches only. 7: zstd. 8: record errors and an error message per partition (KIP-467). 10: current leader

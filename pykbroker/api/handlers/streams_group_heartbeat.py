@@ -3,8 +3,8 @@
 The broker creates the topology's changelog and repartition topics at the first heartbeat of a member that is authorized
 to create them.
 
-Versions: v1 adds a 64-bit recovery lag, a status for missing client tags, and a request for the topology description
-(KIP-1331).
+Versions: v1 adds a 64-bit recovery lag, a status for missing client tags, and a request for
+the topology description (KIP-1331).
 """
 
 from __future__ import annotations

@@ -62,7 +62,8 @@ def set_error(
 def log_start_for_error(partition: Partition, records: bytes | memoryview, error: ApiError | OSError) -> int:
     """Return the log start offset that Kafka reports with this append error, or -1.
 
-    Kafka reports it only if the batch reached an available log (ReplicaManager.appendRecordsToLeader,
+    Kafka reports it only if the batch reached an available log
+    (ReplicaManager.appendRecordsToLeader,
     ProduceRequest.validateRecords).
     """
     if error_code_of(error) in ERRORS_WITHOUT_LOG_START:

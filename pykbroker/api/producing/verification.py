@@ -5,9 +5,9 @@ first batch of a transaction in a partition, the coordinator must confirm that t
 to Produce v11 the producer has added the partition itself; from v12 on it is added here. A partition in which the
 producer's transaction is already open needs no verification.
 
-A batch is rejected if the transactional ID belongs to another producer ID, if the epoch is fenced, if the partition was not
-added, or while the coordinator is completing the previous transaction. api/error_codes.py maps the errors to the request
-version.
+A batch is rejected if the transactional ID belongs to another producer ID, if the epoch is fenced, if the partition
+was not added, or while the coordinator is completing the previous transaction. api/error_codes.py maps the errors
+to the request version.
 
 This module only decides; appender.py appends. Kafka's counterpart is ReplicaManager.handleProduceAppend.
 """

@@ -8,8 +8,7 @@ from threading import Thread
 class DaemonThread(Thread):
     """A daemon thread that keeps running while a debugger suspends the others.
 
-    Debuggers based on pydevd (PyCharm, VS Code) suspend every thread that they trace, and `pydev_do_not_trace` opts
-    out.
+    Debuggers based on pydevd (PyCharm, VS Code) suspend every thread that they trace, and `pydev_do_not_trace` opts out.
     """
 
     pydev_do_not_trace = True

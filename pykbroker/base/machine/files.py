@@ -1,5 +1,6 @@
-"""The file system interface and its implementation on disk. This is the only module that opens and fsyncs the broker's
-files.
+"""The file system interface and its implementation on disk.
+
+This is the only module that opens and fsyncs the broker's files.
 
 All storage goes through `Files`, so tests and simulations can substitute an in-memory disk that crashes or fills up.
 The interface has only what a log needs: positional reads and writes without a shared cursor, complete writes or an
@@ -482,9 +483,9 @@ class DiskFiles:
 class PrivateDiskFiles(DiskFiles):
     """`DiskFiles` that creates files which only their owner can read.
 
-    The exception is a directory that is both setgid and writable by its group. Its files belong to the group, whose members
-    take turns running the broker, as with OpenShift's arbitrary user IDs. On Windows, files inherit the directory's
-    permissions.
+    The exception is a directory that is both setgid and writable by its group. Its files belong to the group,
+    whose members take turns running the broker, as with OpenShift's arbitrary user IDs. On Windows, files
+    inherit the directory's permissions.
     """
 
     def _mode_for(self, path: str) -> int:

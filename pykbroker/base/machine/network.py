@@ -44,8 +44,8 @@ MAX_LOOKUP_THREADS = 32
 def max_socket_descriptor() -> int:
     """Return the descriptor number from which connections are rejected. The system always assigns the lowest free one.
 
-    Logs may keep half of the last quarter open (log/segments/file_pool.py). The rest is for the metadata store and
-    short-lived files.
+    Logs may keep half of the last quarter open (log/segments/file_pool.py). The rest is for the metadata
+    store and short-lived files.
     """
     return max_open_files() * 3 // 4
 
@@ -395,8 +395,9 @@ class BoundSocket(ListeningSocket):
 
 @contextmanager
 def reserve_ports(ports: Iterable[int]) -> Iterator[Callable[[], None]]:
-    """Reserve ports while their broker is down. They refuse connections, and can be bound after the yielded function is
-    called.
+    """Reserve ports while their broker is down.
+
+    They refuse connections, and can be bound after the yielded function is called.
 
     Otherwise the system could assign such a port to another socket, even as the source port of a client that keeps
     reconnecting, which would then connect to itself.

@@ -9,11 +9,11 @@ The poller thus takes over Trio's job of being fair. A callback (`OnReady`) yiel
 socket's *turn*. Each *pass* polls the sockets once, and then gives turns to four queues in FIFO order:
 
 1. All *established* sockets that have become ready. So a light client is served between the turns of heavy ones.
-2. The *churn*: sockets with their first data or with the end of their stream. Thousands can arrive at once, so a pass
-   takes as many as in step 1, and at least MIN_CHURN_PER_PASS. Kafka's processors take 20 new connections per pass for
-   that reason.
-3. The *unfinished* sockets, which yielded with work left in an earlier pass: one, and more for as long as steps 1 and 2
-   took.
+2. The *churn*: sockets with their first data or with the end of their stream. Thousands can arrive at once, so a
+   pass takes as many as in step 1, and at least MIN_CHURN_PER_PASS. Kafka's processors take 20 new connections per
+   pass for that reason.
+3. The *unfinished* sockets, which yielded with work left in an earlier pass: one, and more for as long as steps
+   1 and 2 took.
 4. The calls of `call_soon`: those that are queued, and those that they add for as long as steps 1 and 2 took. With at most
    CROWD_SIZE ready sockets, this step is skipped until the first call has waited for a millisecond.
 
@@ -29,8 +29,7 @@ Invariants:
 
 1. A socket is in at most one of the three collections, so it gets one ordinary turn per pass however many events it has.
 2. Epoll reports each event only once. So a socket with work left stays queued, and its events are collected until its turn.
-3. No queue starves. Each pass serves at least one entry of steps 2 and 3, and their share grows with the time of the
-   others.
+3. No queue starves. Each pass serves at least one entry of steps 2 and 3, and their share grows with the time of the others.
 4. Tasks do not starve either. While one is ready, the poller yields to Trio after TURN_MS, or after as long as the tasks
    have last taken, and otherwise after MAX_TURN_MS. It then continues the same pass.
 
@@ -163,8 +162,7 @@ def call_guarded(on_ready: OnReady, ended: bool = False) -> bool:
 
 
 class RunnableTasks(trio.abc.Instrument):
-    """Tracks the tasks that Trio would run next. Trio's `current_statistics` also counts them, but takes 10 us per
-    call.
+    """Tracks the tasks that Trio would run next. Trio's `current_statistics` also counts them, but takes 10 us per call.
 
     `steps` counts the task steps since the poller's last turn began.
     """

@@ -8,8 +8,9 @@ from pykbroker.base.machine.poller import Poller
 
 
 class ReadinessWaiter:
-    """Registers a socket with the poller until `close`, and waits for its events. The socket must not be registered
-    already.
+    """Registers a socket with the poller until `close`, and waits for its events.
+
+    The socket must not be registered already.
     """
 
     def __init__(self, poller: Poller, fd: int) -> None:

@@ -31,8 +31,8 @@ MACOS_OPEN_FILE_LIMITS = (245_760, 24_576, 10_240)
 SIGNAL_CHECK_INTERVAL_S = 1.0
 """The longest that a main thread without an event loop may block.
 
-The kernel can deliver a signal to any thread, but only the main thread runs its handler, and nothing wakes that thread
-for it.
+The kernel can deliver a signal to any thread, but only the main thread runs its handler, and nothing wakes
+that thread for it.
 """
 
 OnStop = Callable[[int], object]

@@ -140,8 +140,9 @@ def fork(name: str, run: Callable[[int], int], environ: Mapping[str, str]) -> Fo
 
 
 def _prepare_child(name: str, environ: Mapping[str, str], stderr_fd: int, ready_fd: int) -> None:
-    """Give the child only what `spawn` would. Inherited file objects must not be used afterwards: their descriptors are
-    free.
+    """Give the child only what `spawn` would.
+
+    Inherited file objects must not be used afterwards: their descriptors are free.
     """
     signal.pthread_sigmask(signal.SIG_SETMASK, ())
     null = os.open(os.devnull, os.O_RDWR)

@@ -128,8 +128,8 @@ class InputLines:
     def _detect_line_end(self, data: bytes) -> bytes:
         r"""Detect the line ending, and return the data to split, including buffered data that may now contain lines.
 
-        The result must not depend on how the input was chunked, so a \r counts only at the end of the input or after
-        LINE_END_DETECTION_BYTES.
+        The result must not depend on how the input was chunked, so a \r counts only at the end of the
+        input or after LINE_END_DETECTION_BYTES.
         """
         if b"\n" in data:
             self._line_end = b"\n"

@@ -1,5 +1,6 @@
-"""Applies cipher suites that have Java's names: TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256 is OpenSSL's
-ECDHE-RSA-AES128-GCM-SHA256.
+"""Applies cipher suites that have Java's names.
+
+For example, TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256 is OpenSSL's ECDHE-RSA-AES128-GCM-SHA256.
 
 TLS 1.3 suites have the same name everywhere. Python before 3.15 cannot restrict them. There are three, all strong, and
 OpenSSL picks the first that the client supports.

@@ -156,8 +156,7 @@ def open_jks(data: bytes, password: str | None) -> java_keystore.JavaKeystore:
 def read_trusted(data: bytes, password: str | None) -> list[bytes]:
     """Return a trust store's certificates as DER.
 
-    As in Java, the certificate of a private key is trusted too, because many users give their key store as the trust
-    store.
+    As in Java, the certificate of a private key is trusted too, because many users give their key store as the trust store.
     """
     if data.startswith(java_keystore.MAGIC):
         store = open_jks(data, password)

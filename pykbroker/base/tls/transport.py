@@ -1,7 +1,6 @@
 """A TLS `Transport` on top of another transport, and its handshake. Kafka counterpart: SslTransportLayer.
 
-OpenSSL works on two memory buffers and never sees a socket, so TLS runs over any `Transport` and is transparent to its
-user.
+OpenSSL works on two memory buffers and never sees a socket, so TLS runs over any `Transport` and is transparent to its user.
 
 This layer preserves two rules on which the edge-triggered poller depends (server/net/connection.py):
 

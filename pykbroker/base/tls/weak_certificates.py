@@ -1,5 +1,4 @@
-"""Detects weak certificates, with 1,024-bit keys or SHA-1 signatures, which are common in the key stores of old test
-suites.
+"""Detects weak certificates, with 1,024-bit keys or SHA-1 signatures, which are common in old test suites.
 
 Java 17 accepts them, but OpenSSL does so only at security level 0. That level also admits clients with such
 certificates, so it is used only for a listener whose own files contain one.

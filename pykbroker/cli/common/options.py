@@ -93,8 +93,8 @@ def option(
         words: The metavar, such as `NAME`. Option names may precede it, as in `--topic NAME`.
         shown_default: The default value, which --help shows.
         bare_value: The value if the option is given without one.
-        kwargs: `minimum` and `maximum` limit a number, and `choices` lists the choices. The rest is passed to
-            `ScriptOption`.
+        kwargs: `minimum` and `maximum` limit a number, and `choices` lists the choices. The rest
+            is passed to `ScriptOption`.
     """
     kwargs |= {} if shown_default is None else {"default": shown_default, "show_default": True}
     kwargs |= {} if bare_value is None else {"is_flag": False, "flag_value": bare_value}

@@ -1,7 +1,6 @@
 """`pykbroker conformance`: run the conformance suite (compat-tests/) against any broker.
 
-The wheel contains the suite as a separate package (hatch_build.py). Its cases are pytest tests, which suite_run.py
-runs.
+The wheel contains the suite as a separate package (hatch_build.py). Its cases are pytest tests, which suite_run.py runs.
 """
 
 from __future__ import annotations

@@ -102,8 +102,9 @@ def print_records(
     output: OutputOptions,
     on_error: Callable[[ConsumedRecord], object] | None,
 ) -> None:
-    """Print records until a limit is reached. A record that cannot be formatted goes to `on_error`, or raises if that
-    is None.
+    """Print records until a limit is reached.
+
+    A record that cannot be formatted goes to `on_error`, or raises if that is None.
     """
     idle_timeout = IdleTimeout(output.timeout_ms)
     count = 0

@@ -14,9 +14,9 @@ a sequence of moves in which each broker but the first and the last gains one re
 
 - `_pass_along_chains` looks for a chain from a broker to one that has at least two replicas less. If there is none,
   the counts are as even as they can be, so a second run moves nothing.
-- `save_copies` looks for a closed chain that leaves the counts as even as they are, and undoes more copies than it adds.
-  If there is none, the number of copies is the minimum. With thousands of partitions, it may give up before its last few
-  savings (`MAX_SAVING_STEPS`).
+- `save_copies` looks for a closed chain that leaves the counts as even as they are, and undoes more copies than it
+  adds. If there is none, the number of copies is the minimum. With thousands of partitions, it may give up before its
+  last few savings (`MAX_SAVING_STEPS`).
 
 The graph has three kinds of nodes. A replica leaves its `Share` through its `Seat`, and arrives in another share:
 

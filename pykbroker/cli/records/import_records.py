@@ -1,5 +1,6 @@
-"""`pykbroker import`: write the records of a file to a topic. The file may come from `pykbroker export` or from other
-tools.
+"""`pykbroker import`: write the records of a file to a topic.
+
+The file may come from `pykbroker export` or from other tools.
 """
 
 from __future__ import annotations

@@ -65,8 +65,8 @@ def tap(
 
     Point the clients at the tap's address instead of the broker. Passwords and tokens are not shown.
 
-    The tap cannot decrypt TLS. Connect the clients to it in plaintext, and give the broker's TLS settings with
-    --upstream-config.
+    The tap cannot decrypt TLS. Connect the clients to it in plaintext, and give the broker's
+    TLS settings with --upstream-config.
     """
     view.apis = tuple(map(parse_api_name, view.apis))
     if capture is not None:

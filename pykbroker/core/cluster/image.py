@@ -102,8 +102,7 @@ class PartitionImage(NamedTuple):
         lost: The brokers that have lost their logs since the partition last had a leader, each with the last run in
             which it had them (partitions_without_logs.py).
         reported_ends: During metadata recovery, the log ends that were reported so far (restored_partitions.py).
-        isr_incarnations: For each candidate, the log incarnation in which it has all committed records
-            (leader_election.py).
+        isr_incarnations: For each candidate, the log incarnation in which it has all committed records (leader_election.py).
     """
 
     index: int  # type: ignore[assignment]  # This hides tuple.index, which is not needed.
@@ -166,8 +165,8 @@ class ClusterImage(NamedTuple):
         configs: The configs of other entities, by path below /config ("brokers/0", "brokers/<default>", "groups/g").
         unified_names: The topic names that contain '.' or '_', by their unified form, to detect metric name collisions.
         unreadable: The topics that exist but whose znodes are unreadable. Their logs are kept.
-        deleted: The topics whose deletion is incomplete, by topic ID (server/cluster/topic_deletion.py). Known only to
-            the controller.
+        deleted: The topics whose deletion is incomplete, by topic ID (server/cluster/topic_deletion.py). Known
+            only to the controller.
     """
 
     cluster_id: str = ""

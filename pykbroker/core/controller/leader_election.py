@@ -100,9 +100,9 @@ def elect_leader(
     """Return the partition with the leader and ISR that follow from the rules, or the same object if nothing changes.
 
     Args:
-        restarted: The brokers whose processes have restarted since the state was written. Other replicas are preferred.
-            If one of them stays the leader, it gets a new epoch, which tells consumers that uncommitted records may be
-            gone (KIP-320).
+        restarted: The brokers whose processes have restarted since the state was written. Other replicas are
+            preferred. If one of them stays the leader, it gets a new epoch, which tells consumers that uncommitted
+            records may be gone (KIP-320).
     """
     trusted = trusted_replicas(partition, incarnations)
     if not trusted:

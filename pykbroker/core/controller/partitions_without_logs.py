@@ -10,11 +10,9 @@ If it was the last candidate, no replica is known to have all committed records,
 leader again, a field that pykbroker adds to the state lists the brokers whose logs are lost.
 The wait ends in one of three ways:
 
-1. The original disk returns. If it is from the last run before the loss and there was no leader since, its log is in
-   sync.
+1. The original disk returns. If it is from the last run before the loss and there was no leader since, its log is in sync.
 2. An unclean election chooses the most complete log.
-3. All replicas report their logs as lost. There is nothing left to wait for, so the most complete log wins
-   (log_choice.py).
+3. All replicas report their logs as lost. There is nothing left to wait for, so the most complete log wins (log_choice.py).
 
 A missing log may also never have been created, because its broker, or every broker, was killed at that moment. Such a
 broker stays in the ISR and only clears its incarnation for that partition. Another member then leads if it is trusted,
@@ -41,8 +39,7 @@ def has_had_leader(partition: PartitionImage) -> bool:
 def without_log(
     partition: PartitionImage, broker_id: int, run: int, incarnations: Incarnations
 ) -> PartitionImage:
-    """Return the partition after a broker that is about to register has lost its log, or the same object if nothing
-    changes.
+    """Return the partition after a registering broker has lost its log, or the same object if nothing changes.
 
     `run` is the number of the broker's last run.
     """

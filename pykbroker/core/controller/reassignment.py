@@ -48,7 +48,8 @@ def plan_reassignment(
         allow_resize: The replication factor may change.
 
     Raises:
-        ApiError: UNKNOWN_TOPIC_OR_PARTITION, NO_REASSIGNMENT_IN_PROGRESS, INVALID_REPLICA_ASSIGNMENT or
+        ApiError: UNKNOWN_TOPIC_OR_PARTITION,
+            NO_REASSIGNMENT_IN_PROGRESS, INVALID_REPLICA_ASSIGNMENT or
             INVALID_REPLICATION_FACTOR.
     """
     partition = image.partition(topic, index)

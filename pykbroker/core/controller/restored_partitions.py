@@ -6,8 +6,8 @@ now, and a leader epoch could be assigned twice. So the stored leader and ISR ar
 1. Before it registers, each broker reports the end of its log in a field that pykbroker adds to the partition state.
 2. When the last replica has reported, the replicas with the most complete logs become the ISR. Logs are compared by
    leader epoch and then by end offset, because a log with a later epoch has all records that were committed before it.
-3. The new leader epoch is far above any epoch in the logs. There may have been epochs without records, and clients
-   remember them.
+3. The new leader epoch is far above any epoch in the logs. There may have been epochs without records,
+   and clients remember them.
 
 Until all reports have arrived, only an unclean election gives the partition a leader. `min.insync.replicas` allows no
 shortcut, because the reported logs may be backups, or may have lost records in a power cut.
@@ -89,8 +89,7 @@ def apply_report(
 
 
 def shows_later_leader(partition: PartitionImage, report: ReplicaLogReport) -> bool:
-    """Return whether the report shows a later leader than the current one, which then started too early and lacks
-    records.
+    """Return whether the report shows a later leader than the current one, which then lacks records.
 
     Without a metadata loss, no log knows a later epoch than the metadata, but a follower's log knows the same epoch. So
     an equal epoch counts only if the reporting broker is sure of the loss.
@@ -99,8 +98,7 @@ def shows_later_leader(partition: PartitionImage, report: ReplicaLogReport) -> b
 
 
 def shows_longer_log(partition: PartitionImage, report: ReplicaLogReport, leader_end: int | None) -> bool:
-    """Return whether the leader was restored from a backup together with the metadata and has fewer records than the
-    reporter.
+    """Return whether the leader was restored together with the metadata, and has fewer records than the reporter.
 
     The epoch of such a leader is at least that of the metadata, so only the end offset reveals it. A leader that was
     elected after a recovery has a far higher epoch and is exempt.

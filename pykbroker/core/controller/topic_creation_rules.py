@@ -34,8 +34,7 @@ class NewTopic(NamedTuple):
     """A requested topic. A partition count or replication factor of -1 selects the broker's default (KIP-464).
 
     Attributes:
-        assignments: Pairs of a partition index and its broker IDs. If this is empty, the controller assigns the
-            replicas.
+        assignments: Pairs of a partition index and its broker IDs. If this is empty, the controller assigns the replicas.
         config: The configuration as it was sent, with None for a null value.
     """
 
@@ -245,8 +244,9 @@ def check_assignment(
     available: Container[int],
     offline: Container[int],
 ) -> None:
-    """Raise INVALID_REPLICA_ASSIGNMENT unless `replicas` is valid. `available` are the live brokers that are not
-    cordoned.
+    """Raise INVALID_REPLICA_ASSIGNMENT unless `replicas` is valid.
+
+    `available` are the live brokers that are not cordoned.
     """
     if not replicas:
         raise _bad_assignment("The manual partition assignment includes an empty replica list.")
@@ -287,8 +287,8 @@ def plan_partitions(
     """Validate a request for at most `max_added` more partitions. Return the enlarged topic and the added partitions.
 
     Raises:
-        ApiError: UNKNOWN_TOPIC_OR_PARTITION, INVALID_PARTITIONS, INVALID_REPLICA_ASSIGNMENT, REASSIGNMENT_IN_PROGRESS
-            or POLICY_VIOLATION.
+        ApiError: UNKNOWN_TOPIC_OR_PARTITION, INVALID_PARTITIONS,
+            INVALID_REPLICA_ASSIGNMENT, REASSIGNMENT_IN_PROGRESS or POLICY_VIOLATION.
     """
     name = request.name
     count = request.count

@@ -3,8 +3,7 @@
 A handler converts a request to a command, and the result to a response. Where an API version changes the meaning, the
 command has a field for it. The commands of consumer, share and streams groups are in the package of each type.
 
-These are named tuples because the broker creates the classes at startup, and a dataclass takes six times as long to
-create.
+These are named tuples because the broker creates the classes at startup, and a dataclass takes six times as long to create.
 """
 
 from __future__ import annotations

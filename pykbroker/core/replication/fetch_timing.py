@@ -28,8 +28,7 @@ Except in the first row, each of these situations then shortens the wait:
     the fetcher is unsettled                           UNSETTLED_WAIT_MS       more changes are on their way
 
 A fetcher is *unsettled* for SETTLE_MS after a change or a first error of a partition, if it has a session of at least
-MANY_PARTITIONS. The controller sends thousands of changes in many small requests, and each would otherwise cancel a
-request.
+MANY_PARTITIONS. The controller sends thousands of changes in many small requests, and each would otherwise cancel a request.
 
 A request that is already in flight can only be cancelled, which costs a new connection and a new session. So a change first
 waits for the response for about as long as cancelling would take (`cancel_after_s`). If the fetcher was unsettled when it

@@ -6,8 +6,8 @@ Terms:
   log end offset, or as of its previous fetch if it has reached what was the leader's log end offset then.
 - The *committed ISR* is the one that the controller wrote last.
 - A *proposal* is an ISR that the leader has requested with AlterPartition, and whose outcome it does not know yet.
-- The *maximal ISR* is the union of the committed ISR, the proposal and the eligible leader replicas
-  (core/controller/eligible_leaders.py).
+- The *maximal ISR* is the union of the committed ISR, the proposal and the
+  eligible leader replicas (core/controller/eligible_leaders.py).
 
 A follower leaves the ISR when it has not been caught up for `replica.lag.time.max.ms`. It joins when it has reached
 both the high watermark and the start of the leader's epoch, unless it would have to leave again at once. It must also
@@ -20,8 +20,7 @@ Invariants:
    whether or not the controller accepts the proposal.
 2. It also waits for followers outside the ISR that keep up. Under a steady load they could otherwise never reach it.
 3. It does not advance while the committed ISR is smaller than `min.insync.replicas` (KIP-966), and it never decreases.
-4. There is at most one proposal, and it names one partition epoch. A response for an older partition epoch changes
-   nothing.
+4. There is at most one proposal, and it names one partition epoch. A response for an older partition epoch changes nothing.
 
 Kafka counterparts: Partition (maybeIncrementLeaderHW, maybeExpandIsr, maybeShrinkIsr), Replica.
 """
@@ -131,8 +130,7 @@ class IsrProposal(NamedTuple):
     """An ISR that the leader requests from the controller. It applies only to this partition epoch.
 
     Attributes:
-        broker_epochs: The epochs in which the joining followers fetched. One that has restarted since may have lost
-            records.
+        broker_epochs: The epochs in which the joining followers fetched. One that has restarted since may have lost records.
     """
 
     isr: tuple[int, ...]
@@ -372,11 +370,9 @@ class LeaderState:
         return earliest_ms
 
     def is_isolated(self, leader_end: int, now_ms: int) -> bool:
-        """Return whether this leader has too few followers left to commit anything, while another leader might have
-        enough.
+        """Return whether this leader has too few followers left to commit, while another might have enough.
 
-        A follower that has all records but has stopped fetching does not count, because the next record would wait for
-        it.
+        A follower that has all records but has stopped fetching does not count, because the next record would wait for it.
         """
         has_alternative = len(self.isr) > 1 and len(self.followers) >= self.min_isr
         fetching = [

@@ -18,8 +18,9 @@ RACK_AWARE = "org.apache.kafka.common.replica.RackAwareReplicaSelector"
 def preferred_read_replica(
     leader: LeaderState, rack: str, offset: int, racks: Mapping[int, str | None]
 ) -> int | None:
-    """Return the most up-to-date follower in the consumer's rack, or None for the leader. `racks` covers the live
-    brokers.
+    """Return the most up-to-date follower in the consumer's rack, or None for the leader.
+
+    `racks` covers the live brokers.
     """
     if not rack or racks.get(leader.broker_id) == rack:
         return None

@@ -10,8 +10,8 @@ everything. For a resource without any ACL, allow.everyone.if.no.acl.found decid
 The ACLs of one pattern, principal and host are stored as one bit mask: bit n allows AclOperation n, and bit 32 + n
 denies it. So a decision takes a few dict lookups however many ACLs exist, and covers all operations at once.
 
-The numeric codes are those of org.apache.kafka.common.acl and .resource. Kafka counterparts: StandardAuthorizerData and
-AclAuthorizer.
+The numeric codes are those of org.apache.kafka.common.acl and .resource. Kafka
+counterparts: StandardAuthorizerData and AclAuthorizer.
 """
 
 from __future__ import annotations

@@ -3,10 +3,9 @@
     DEFAULT                                           the first component, if the realm is the default realm
     RULE:[2:$1@$0](.*@SHOP.TEST)s/@.*//               orders/host1@SHOP.TEST becomes orders
 
-A RULE applies to principals with the given number of components. It fills in the format, in which $0 is the realm and $1
-and $2 are the components. If the result matches the expression in parentheses, the rule performs its substitution (with
-`g`, everywhere), and converts the name to lower case for `/L` or to upper case for `/U`. The first rule that applies
-decides.
+A RULE applies to principals with the given number of components. It fills in the format, in which $0 is the realm and $1 and
+$2 are the components. If the result matches the expression in parentheses, the rule performs its substitution (with `g`,
+everywhere), and converts the name to lower case for `/L` or to upper case for `/U`. The first rule that applies decides.
 
 Kafka counterparts: KerberosName, KerberosRule and KerberosShortNamer.
 """

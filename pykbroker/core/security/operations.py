@@ -50,8 +50,8 @@ class RequiredPermission(NamedTuple):
         reported_as: The resource type whose authorization error is returned, if it is not `resource_type`.
         filters_response: The response may list resources that the request did not name. Unauthorized ones are omitted.
         all_or_nothing: If one resource is denied, the others fail with OPERATION_NOT_ATTEMPTED.
-        reports_missing: A denied topic that does not exist fails with UNKNOWN_TOPIC_OR_PARTITION if the client may
-            describe it.
+        reports_missing: A denied topic that does not exist fails with UNKNOWN_TOPIC_OR_PARTITION if the
+            client may describe it.
     """
 
     operation: AclOperation

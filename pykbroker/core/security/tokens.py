@@ -148,8 +148,9 @@ def renew_token(
 def expire_token(
     token: DelegationToken, caller: Principal, now_ms: int, period_ms: int
 ) -> DelegationToken | None:
-    """Make the token expire after `period_ms`, or return None to delete it if that is negative. Errors are as for
-    `renew_token`.
+    """Make the token expire after `period_ms`, or return None to delete it if that is negative.
+
+    Errors are as for `renew_token`.
     """
     check_owner_or_renewer(token, caller)
     if period_ms < 0:

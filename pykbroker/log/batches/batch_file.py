@@ -5,8 +5,7 @@ the log's directory, which the next startup would remove. The append only writes
 leader epoch, and renames the file. A power cut before the next flush can leave zeros in place of the prefix, and
 recovery then truncates the segment. So after a crash, the batch is either completely in the log or not at all.
 
-The file is deleted if the log does not take it, because the batch is rejected, the client disconnects or the disk is
-full.
+The file is deleted if the log does not take it, because the batch is rejected, the client disconnects or the disk is full.
 """
 
 from __future__ import annotations

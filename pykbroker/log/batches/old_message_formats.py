@@ -1,8 +1,8 @@
 """The conversion between the message formats of Kafka 0.8 to 0.10 clients (v0, v1) and the stored format (v2).
 
-wire/records/convert.py does the conversion itself. This module adds Kafka's checks of a message set, the limit on how
-much one read converts, and the error codes. Kafka counterparts: LogValidator, UnifiedLog.analyzeAndValidateRecords and
-LazyDownConversionRecords.
+wire/records/convert.py does the conversion itself. This module adds Kafka's checks of a message
+set, the limit on how much one read converts, and the error codes. Kafka counterparts:
+LogValidator, UnifiedLog.analyzeAndValidateRecords and LazyDownConversionRecords.
 """
 
 from __future__ import annotations

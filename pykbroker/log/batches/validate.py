@@ -1,9 +1,8 @@
 """The validation of records before a leader appends them, and their conversion to the stored form.
 
-A message set in format v0 or v1 is first converted to a v2 batch (old_message_formats.py), because logs contain only
-v2. These checks need only the header, and always run: format, size, checksum, exactly one batch, a record count that
-matches the offsets, no control batch, a sequence number if there is a producer ID, LZ4 that Java can read, and the
-timestamp limits.
+A message set in format v0 or v1 is first converted to a v2 batch (old_message_formats.py), because logs contain only v2.
+These checks need only the header, and always run: format, size, checksum, exactly one batch, a record count that matches the
+offsets, no control batch, a sequence number if there is a producer ID, LZ4 that Java can read, and the timestamp limits.
 
 Then every record is parsed, because one malformed batch would stop all consumers of its partition. For most batches it is
 enough to know that the records are well-formed and agree with the header (`validate_records`). The others need a summary of

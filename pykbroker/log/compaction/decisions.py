@@ -13,9 +13,8 @@ Invariants:
 
 1. A pass never touches the active segment, offsets from the last stable offset on, or anything from the first segment
    with a record that is younger than min.compaction.lag.ms.
-2. The first pass that copies a tombstone gives its batch a delete horizon, delete.retention.ms ahead (KIP-534). Only a
-   pass after that time removes it. So a consumer that reads the whole log within delete.retention.ms sees every
-   deletion.
+2. The first pass that copies a tombstone gives its batch a delete horizon, delete.retention.ms ahead (KIP-534). Only a pass
+   after that time removes it. So a consumer that reads the whole log within delete.retention.ms sees every deletion.
 3. Tombstones and transaction markers outlive their horizon while any replica is out of sync. A replica can be offline
    for any length of time, and would otherwise keep a deleted value and serve it once it becomes the leader. The same
    applies while another replica is marked as damaged, because its repair copies this log.

@@ -91,8 +91,8 @@ def open_log_dir(files: Files, path: str) -> LogDir:
 def check_not_nested(files: Files, path: str) -> None:
     """Raise StartError if `path` would be a new directory inside an existing log directory.
 
-    `--data-dir D` keeps its logs in D/log. If D has logs itself, they would be ignored, and Kafka would no longer start
-    in D.
+    `--data-dir D` keeps its logs in D/log. If D has logs itself, they would be ignored, and Kafka would no
+    longer start in D.
     """
     parent = os.path.dirname(path)
     if files.exists(f"{parent}/{META_PROPERTIES}") and not files.exists(path):

@@ -85,8 +85,7 @@ class LogManager(BrokerLogs):
 
         Args:
             max_open_files: The process's limit on open files.
-            tolerate_failed: Other brokers have replicas of the logs on a failed disk, so one working directory is
-                enough.
+            tolerate_failed: Other brokers have replicas of the logs on a failed disk, so one working directory is enough.
         """
         opened: list[LogDir] = []
         failed: list[FailedLogDir] = []

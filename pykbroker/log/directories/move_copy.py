@@ -30,8 +30,7 @@ class LogMove:
     Attributes:
         future_log: The copy so far.
         large_batch: The next batch, if it is too large to copy on the event loop.
-        renamed_path: The current log's temporary path while it has given up its name to the future log
-            (move_switch.py).
+        renamed_path: The current log's temporary path while it has given up its name to the future log (move_switch.py).
         is_repair: The log stays in its directory, and server/upkeep/repair fills the future log instead of `step`.
         keeps_old_segments: The repaired log may lack records of the old one.
         stray_path: Where the switch of a repair has put the old log, if that has files to keep.

@@ -30,8 +30,8 @@ class FlushState:
         directory_changed: A file was created, removed or renamed since the last job began.
         is_id_durable: partition.metadata is synced. That waits for the first records, because the topic ID of an empty
             log does not matter.
-        unsynced_parents: After a log directory move, the two log directories. Until they are synced, a crash can undo
-            the move.
+        unsynced_parents: After a log directory move, the two log directories. Until they are synced, a crash
+            can undo the move.
     """
 
     __slots__ = (

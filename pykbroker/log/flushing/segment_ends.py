@@ -5,9 +5,8 @@ loss, because a compacted log can have legitimate gaps that Apache Kafka or an e
 creates the end file before the next segment, and the flush of the old segment removes it. A journaling file system
 persists directory changes in order, so a recovery that finds the next segment also finds the end file.
 
-All logs do this, because any topic may be compacted by the next startup. An end file also precedes each producer
-snapshot, and so shows that the snapshot and the index entries before it are not flushed yet (snapshots.py). Kafka has
-no counterpart.
+All logs do this, because any topic may be compacted by the next startup. An end file also precedes each producer snapshot,
+and so shows that the snapshot and the index entries before it are not flushed yet (snapshots.py). Kafka has no counterpart.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
 """The loading of one partition's log from its directory. Kafka counterpart: LogLoader.
 
-A log needs no scan if its files are as a close at its recovery point leaves them, whether or not the broker shut down
-cleanly. Any other log needs recovery (log_recovery.py). That can take long, so a caller on the event loop forbids it, and
-gets `RecoveryNeeded`.
+A log needs no scan if its files are as a close at its recovery point leaves them, whether or not the broker shut
+down cleanly. Any other log needs recovery (log_recovery.py). That can take long, so a caller on the event loop
+forbids it, and gets `RecoveryNeeded`.
 """
 
 from __future__ import annotations
@@ -57,8 +57,8 @@ class LogLoader:
 
     Attributes:
         compacted: The topic is compacted, so there may be offset gaps between segments.
-        pace: Called during recovery with the bytes read since the last call, and may raise to abort it. None forbids
-            recovery.
+        pace: Called during recovery with the bytes read since the last call, and may raise to abort
+            it. None forbids recovery.
         start_at_shutdown: The log start offset at the last clean shutdown, if it is known.
     """
 

@@ -8,10 +8,9 @@ left:
 3. The segment's newest record is older than retention.ms. If records may lack timestamps, its file must be as old.
    timestamp_check.py checks the timestamps of a segment that would otherwise wait long for that.
 
-Rules 2 and 3 apply only if cleanup.policy includes `delete`, and a limit of -1 disables its rule. A follower applies
-only rule 1, and so deletes what its leader has deleted. On a follower or a full disk, that includes the last segment.
-(In Kafka each replica uses its own clock, so one with a wrong clock loses the records for everyone when it becomes
-the leader.)
+Rules 2 and 3 apply only if cleanup.policy includes `delete`, and a limit of -1 disables its rule. A follower applies only
+rule 1, and so deletes what its leader has deleted. On a follower or a full disk, that includes the last segment. (In Kafka
+each replica uses its own clock, so one with a wrong clock loses the records for everyone when it becomes the leader.)
 
 Nothing at or above the high watermark is deleted, or the log would start at an offset that consumers cannot read yet.
 To delete the active segment, the log first rolls a new one, so that offsets continue. The other segments are deleted before

@@ -394,9 +394,9 @@ class LogSegment:
     def retention_timestamp(self) -> int:
         """Return the time from which retention counts the segment's age.
 
-        That is the largest timestamp if every batch is known to have one, and otherwise the later of it and the file's
-        modification time. An idle active segment drops its indexes again, so that thousands of idle logs do not fill
-        the memory.
+        That is the largest timestamp if every batch is known to have one, and otherwise the later of it and the
+        file's modification time. An idle active segment drops its indexes again, so that thousands of idle logs do
+        not fill the memory.
         """
         idle = self._time_index is None and not self.sealed
         largest = self.largest_timestamp()

@@ -3,10 +3,9 @@
 The search skips segments whose largest timestamp is too small. In the first other one, the time index gives an offset
 and the offset index a position. It scans headers from there, and decompresses only a batch that reaches the timestamp.
 
-This can be slow: a 1 MB batch can hold a million records or decompress to gigabytes, and a header can claim a timestamp
-that no record has, so that all later batches are examined. So a search runs in steps, between which the caller can
-yield. A step returns the slow part, reading and decompressing one large batch, as a `BatchLookup` that can run in a
-worker thread.
+This can be slow: a 1 MB batch can hold a million records or decompress to gigabytes, and a header can claim a timestamp that
+no record has, so that all later batches are examined. So a search runs in steps, between which the caller can yield. A step
+returns the slow part, reading and decompressing one large batch, as a `BatchLookup` that can run in a worker thread.
 
 Kafka counterpart: UnifiedLog.fetchOffsetByTimestamp.
 """

@@ -1,9 +1,8 @@
 """The state of a partition's idempotent and transactional producers, and its snapshots.
 
-For each producer ID, the state has the epoch and the last five batches. A client's batch must continue the sequence
-without a gap. A retry of one of the last five gets the original response and is not stored again. The state can always
-be rebuilt from the log. A snapshot captures it at an offset, so that startup replays only the batches after that
-offset.
+For each producer ID, the state has the epoch and the last five batches. A client's batch must continue the sequence without
+a gap. A retry of one of the last five gets the original response and is not stored again. The state can always be rebuilt
+from the log. A snapshot captures it at an offset, so that startup replays only the batches after that offset.
 
 A transactional batch is a retry only while the transaction of the original is open. When librdkafka aborts, it discards a
 batch that waits for its retry, and gives its sequence numbers to the next transaction, although the broker may have stored
@@ -107,8 +106,7 @@ class ProducerStateManager:
     Attributes:
         map_end_offset: The offset up to which the state reflects the log.
         ongoing: The producer ID of each open transaction, by first offset, ascending.
-        unreplicated: The marker offset of each transaction whose marker may be above the high watermark, by first
-            offset.
+        unreplicated: The marker offset of each transaction whose marker may be above the high watermark, by first offset.
         aborted: Newly aborted transactions. The caller adds them to the transaction index and clears this list.
     """
 

@@ -180,8 +180,8 @@ async def wait_unregistered(store: Store, broker_id: int) -> None:
 async def deregister(store: Store, broker_id: int) -> bool:
     """Delete this session's registration, and return whether there was one.
 
-    An attempt whose response was lost may have created it. A persistent znode at that path represents no broker, and is
-    deleted too.
+    An attempt whose response was lost may have created it. A persistent znode at that path represents no broker,
+    and is deleted too.
     """
     path = znodes.broker_path(broker_id)
     stat = await store.exists(path)

@@ -8,8 +8,8 @@ Invariants:
 1. One change at a time holds the lock, so a decision is written against the state that it was based on.
 2. Every transaction of a controller checks the version of /controller_epoch, so a deposed controller changes nothing.
    Only configs may be written by any broker.
-3. A change that needs several transactions is split only where the next controller can detect and complete it
-   (image_loading.py).
+3. A change that needs several transactions is split only where the next controller can detect
+   and complete it (image_loading.py).
 4. After a failed write the image may be older than the store, but never newer. The writer reloads it immediately or
    after reconnecting, and again before each change until a reload succeeds.
 
@@ -129,8 +129,9 @@ class ClusterWriter:
 
     @property
     def _has_lost_session(self) -> bool:
-        """Whether the session has changed. The store may then be outdated, and is not trusted until the broker
-        re-registers.
+        """Whether the session has changed.
+
+        The store may then be outdated, and is not trusted until the broker re-registers.
         """
         return self.store.session_id != self._session
 

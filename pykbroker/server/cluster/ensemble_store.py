@@ -1,5 +1,4 @@
-"""A `BrokerStore` that is reached over the network: a ZooKeeper ensemble, `pykbroker zookeeper`, or the quorum's
-voters.
+"""A `BrokerStore` on the network: a ZooKeeper ensemble, `pykbroker zookeeper`, or the quorum's voters.
 
 After a kill, a broker's old registration stays until its session expires. So each broker saves its session next to its
 data, and the next run closes that session, which moves its leaderships immediately. If it cannot, it waits for the
@@ -320,8 +319,9 @@ class EnsembleStore(BrokerStore):
 
     @contextmanager
     def startup_reconnect_limit(self) -> Iterator[None]:
-        """Interrupt startup if reconnects keep failing. Servers with older metadata accept only the next attempt's
-        client.
+        """Interrupt startup if reconnects keep failing.
+
+        Servers with older metadata accept only the next attempt's client.
         """
         with self._startup_scope:
             yield

@@ -2,9 +2,8 @@
 
 The transaction that changes a znode also creates a sequential znode that names it. Every broker watches the parent of
 these notifications, and reads the znodes that they name. Reading does not consume a notification: each broker processes
-those after the last one it has seen, and writers purge those that are 15 minutes older than the newest. Only the
-server's timestamps are compared, because a broker with a skewed clock could purge notifications that others have not
-read.
+those after the last one it has seen, and writers purge those that are 15 minutes older than the newest. Only the server's
+timestamps are compared, because a broker with a skewed clock could purge notifications that others have not read.
 
 Kafka counterpart: ZkNodeChangeNotificationListener.
 """
@@ -51,9 +50,7 @@ class Notifications:
         return Create(self.prefix, data, sequential=True)
 
     async def watch(self, handle: Callable[[Sequence[str]], Awaitable[None]]) -> None:
-        """Pass the paths of all existing notifications to `handle`, in order, and then those of new ones, until
-        cancelled.
-        """
+        """Pass the paths of all existing notifications to `handle` in order, and then of new ones, until cancelled."""
         seen = ""
         while True:
             changed = OneShotWatch()

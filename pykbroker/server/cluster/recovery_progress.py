@@ -7,10 +7,10 @@
     finders     the brokers that detected the loss themselves, and are still reporting
     cause       absent if a broker found the metadata lost or outdated; otherwise TOPICS_DELETED or QUORUM_RESTORED
 
-The znode's czxid marks the start of the recovery: anything that was written later is trusted. Every broker that is not
-in `brokers` must report its logs at its next startup, including one that was killed while reporting. So the znode must
-exist before anything else is written after a loss. If the cluster ID is lost, both are created in one transaction
-(broker_registration.py).
+The znode's czxid marks the start of the recovery: anything that was written later is trusted. Every broker that
+is not in `brokers` must report its logs at its next startup, including one that was killed while reporting. So
+the znode must exist before anything else is written after a loss. If the cluster ID is lost, both are created
+in one transaction (broker_registration.py).
 """
 
 from __future__ import annotations

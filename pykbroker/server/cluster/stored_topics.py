@@ -171,8 +171,7 @@ def assignment_of(topic: TopicImage) -> znodes.Assignment:
 
 
 async def entity_config(store: Store, entity: str) -> tuple[dict[str, str], int | None]:
-    """Read the valid settings of an entity such as "topics/orders", and its znode's version (None if there is no
-    znode).
+    """Read the valid settings of an entity such as "topics/orders", and its znode's version (None without a znode).
 
     Raise MalformedZnode if the znode is unreadable.
     """

@@ -5,8 +5,7 @@
                the topic stay in the store, so that any later controller tells the broker to delete its log.
     complete   The topic's znodes are removed, and the marker last.
 
-Without the wait, the log would stay forever. It would also block a new topic of the same name on an Apache Kafka
-broker.
+Without the wait, the log would stay forever. It would also block a new topic of the same name on an Apache Kafka broker.
 
 Kafka's controller does not recreate a topic of that name until the broker is back. This one does: it moves the list of
 remaining logs to /admin/deleted_logs/ID, and removes the topic's znodes. Kafka counterpart: TopicDeletionManager.

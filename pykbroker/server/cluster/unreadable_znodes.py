@@ -18,8 +18,9 @@ class UnreadableZnodes:
         self._logged: dict[str, int] = {}  # the hash of the logged content, by path
 
     def report(self, error: MalformedZnode, consequence: str) -> None:
-        """Log the error unless it was logged before. `consequence` says what the broker does and what the operator can
-        do.
+        """Log the error unless it was logged before.
+
+        `consequence` says what the broker does and what the operator can do.
         """
         content_hash = hash(error.data)
         if self._logged.pop(error.path, None) != content_hash:

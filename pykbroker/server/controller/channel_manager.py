@@ -9,9 +9,8 @@ Invariants:
 1. A difference without a response may or may not have arrived, so it is sent again before the next one is computed.
    Otherwise a topic that was created and deleted in the meantime would be in neither image, and the broker would keep
    it. Leader epochs make the duplicates harmless.
-2. Requests go one at a time over one connection, in Kafka's order: LeaderAndIsr, UpdateMetadata, StopReplica. But a
-   change of the live brokers precedes LeaderAndIsr, and a replica that makes way for a new topic of the same name is
-   stopped first.
+2. Requests go one at a time over one connection, in Kafka's order: LeaderAndIsr, UpdateMetadata, StopReplica. But a change
+   of the live brokers precedes LeaderAndIsr, and a replica that makes way for a new topic of the same name is stopped first.
 3. An ISR change within a leader epoch is sent only in UpdateMetadata.
 4. A broker in controlled shutdown gets StopReplica before it leaves the ISRs, and no later command to follow.
    Leaders wait for every follower that keeps up, so one more fetch in the new leader epoch would block writes with

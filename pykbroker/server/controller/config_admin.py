@@ -108,8 +108,7 @@ class ConfigAdmin:
     async def change(self, entity: str, update: Callable[[Mapping[str, str]], Mapping[str, str]]) -> None:
         """Change the configuration of a user, a client ID, an IP address or an internal topic.
 
-        `update` maps the stored configuration to the complete new one. An ApiError from it or from the write is passed
-        on.
+        `update` maps the stored configuration to the complete new one. An ApiError from it or from the write is passed on.
         """
         async with self._writer.change_for_client(any_broker=True) as image:
             stored, version = await self._read_for_update(image, entity)
@@ -122,8 +121,7 @@ class ConfigAdmin:
                         await self._delete_empty(entity)
 
     async def _delete_empty(self, entity: str) -> None:
-        """Delete an entity's empty znode and its empty parents, so that znodes do not accumulate for every name ever
-        used.
+        """Delete an entity's empty znode and its empty parents, so that the znodes of unused names do not accumulate.
 
         This raises ZkError if a znode has children or was changed in the meantime.
         """

@@ -1,9 +1,9 @@
 """Electing the most complete log: after a power cut, and in an unclean election.
 
-A record is committed when all ISR members have it, whether or not they have flushed it. Machines that lose power each
-lose a different unflushed tail, and followers truncate their logs to match the leader. So if no candidate is trusted
-(core/controller/leader_election.py), the controller asks the registered replicas for their log ends, and
-core/controller/log_choice.py decides.
+A record is committed when all ISR members have it, whether or not they have flushed it. Machines that lose
+power each lose a different unflushed tail, and followers truncate their logs to match the leader. So if no
+candidate is trusted (core/controller/leader_election.py), the controller asks the registered replicas for their
+log ends, and core/controller/log_choice.py decides.
 
 A clean election has no timeout. An unclean election waits up to `REPORT_WAIT_S` for a registered broker that does not
 report. If it follows from `unclean.leader.election.enable` and a clean election is still possible, it also waits up to

@@ -1,10 +1,9 @@
 """The watches on /controller and /brokers/ids, which drive controller failover and react to broker changes.
 
 Every broker watches /controller. When it disappears, all brokers attempt the same write and one wins. The winner loads
-the metadata, completes interrupted changes, and moves leaderships as soon as a broker joins, leaves or restarts. A
-deposed controller simply stops deciding; the store would reject its writes anyway, because the epoch has advanced. A
-controller that reaches too few brokers deletes /controller itself, and lets the others run for election first
-(isolation_check.py).
+the metadata, completes interrupted changes, and moves leaderships as soon as a broker joins, leaves or restarts. A deposed
+controller simply stops deciding; the store would reject its writes anyway, because the epoch has advanced. A controller that
+reaches too few brokers deletes /controller itself, and lets the others run for election first (isolation_check.py).
 
 Kafka counterpart: the ControllerChangeHandler and BrokerChangeHandler of KafkaController.
 """

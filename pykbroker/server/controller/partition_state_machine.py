@@ -8,8 +8,8 @@ conditional on the version in the image, and only then becomes the new image. Ev
 if the write fails or this broker is not the controller. An election or a reassignment replaces a running leader only
 after that leader has yielded (planned_changes.py).
 
-Kafka counterparts: PartitionStateMachine, ReplicaStateMachine, KafkaController (processAlterPartition,
-onPartitionReassignment).
+Kafka counterparts: PartitionStateMachine, ReplicaStateMachine,
+KafkaController (processAlterPartition, onPartitionReassignment).
 """
 
 from __future__ import annotations
@@ -169,8 +169,9 @@ class PartitionStateMachine:
             self._handled_brokers = brokers
 
     async def start_term(self) -> None:
-        """Start a controller term. The partitions of brokers that died earlier got new leaders when the metadata was
-        loaded.
+        """Start a controller term.
+
+        The partitions of brokers that died earlier got new leaders when the metadata was loaded.
         """
         # If the metadata was lost since the last term, broker epochs have restarted lower.
         self._shutting_down.clear()

@@ -51,8 +51,9 @@ async def create_startup_topics(
     create: CreateTopics,
     task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED,
 ) -> None:
-    """Create the topics. The task counts as started after the first attempt, and then retries those that need more
-    brokers.
+    """Create the topics.
+
+    The task counts as started after the first attempt, and then retries those that need more brokers.
     """
     has_started = False
     with trio.move_on_after(CREATION_TIMEOUT_S):

@@ -352,8 +352,7 @@ class TopicAdmin:
     ) -> list[ApiError | None]:
         """Delete topics with their configurations and logs, and return an error or None for each, in order.
 
-        A name in `ids` is deleted only if the topic still has that ID, because it may have been recreated in the
-        meantime.
+        A name in `ids` is deleted only if the topic still has that ID, because it may have been recreated in the meantime.
         """
         known: dict[str, bytes] = {}
         throttled: dict[str, ApiError] = {}

@@ -208,8 +208,8 @@ class Coordinator(Generic[Command, Record]):
         """Pass a command to the key's shard. The returned result is often complete already.
 
         Raises:
-            ApiError: NOT_COORDINATOR or COORDINATOR_NOT_AVAILABLE. Waiting for the result may also raise
-                COORDINATOR_LOAD_IN_PROGRESS.
+            ApiError: NOT_COORDINATOR or COORDINATOR_NOT_AVAILABLE. Waiting for the result
+                may also raise COORDINATOR_LOAD_IN_PROGRESS.
         """
         return self.shard_for(key).post(command)
 

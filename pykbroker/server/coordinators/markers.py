@@ -9,8 +9,7 @@ That task's shard may be replaced while it waits. The reloaded shard has the sam
 markers again, so a marker from the old task could arrive late and end the producer's next transaction. The task
 therefore checks `is_current` after every pause.
 
-A marker for __consumer_offsets goes through the group coordinator, so that the transaction's offsets take effect with
-it.
+A marker for __consumer_offsets goes through the group coordinator, so that the transaction's offsets take effect with it.
 
 Kafka counterpart: TransactionMarkerChannelManager.
 """

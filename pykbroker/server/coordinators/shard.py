@@ -1,9 +1,8 @@
 """A coordinator shard: a state machine, the partition that stores its records, and the waiting requests.
 
 A coordinator of groups or transactions keeps its state in memory, and its only durable copy in a partition of an internal
-topic. After a failover, another broker replays that partition. So a client must never learn of a state that the replay
-would not reach. But waiting for replication after each command would allow only one command per round trip between
-brokers.
+topic. After a failover, another broker replays that partition. So a client must never learn of a state that the replay would
+not reach. But waiting for replication after each command would allow only one command per round trip between brokers.
 
 The shard therefore lets its machine run ahead of the high watermark, and withholds the results instead. It works in
 *turns*. A turn decides commands, applies their records at once so that the next command sees them, and appends the
@@ -20,14 +19,13 @@ unused partition costs nothing.
 
 Invariants:
 
-1. A turn contains no await, so it needs no lock, and the log has the records in the order in which the machine applied
-   them.
+1. A turn contains no await, so it needs no lock, and the log has the records in the order in which the machine applied them.
 2. Every reply and effect is withheld until the high watermark has passed everything that was applied before it. That
    holds even if its own command wrote nothing, because it may have read what another one wrote.
 3. Nothing is rolled back. If the machine and the log may differ, the shard closes, and its owner creates a new one that
    replays the log.
-4. The coordinator's own commands have no client that could retry. So they are deferred instead of rejected, and keep
-   their order.
+4. The coordinator's own commands have no client that could retry. So they are deferred instead of rejected,
+   and keep their order.
 5. The shard does not block the event loop. The background task applies a large decision in parts, such as the offsets of
    thousands of partitions, and runs due timers, effects and replies a few at a time (base/machine/time_slice.py).
 

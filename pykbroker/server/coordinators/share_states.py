@@ -117,8 +117,9 @@ class ShareStatePersister:
         return result
 
     async def submit_all(self, commands: Sequence[CommandWithResult[Result]]) -> list[Result]:
-        """Run commands of one type and group, and return their results in order. Retry transient errors for a few
-        seconds.
+        """Run commands of one type and group, and return their results in order.
+
+        Retry transient errors for a few seconds.
         """
         if not commands:
             return []

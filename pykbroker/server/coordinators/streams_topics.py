@@ -1,7 +1,6 @@
 """Creates the internal topics of Kafka Streams applications in the background (KIP-1071).
 
-Each topic has at most one creation in flight. Errors are cached, so that members receive them with their next
-heartbeats.
+Each topic has at most one creation in flight. Errors are cached, so that members receive them with their next heartbeats.
 
 Kafka counterpart: AutoTopicCreationManager.
 """

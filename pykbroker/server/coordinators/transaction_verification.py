@@ -4,10 +4,9 @@ A delayed batch can arrive after its transaction has ended. Appending it would c
 blocks all read_committed consumers. So a transaction's first batch in a partition waits until the coordinator confirms
 that the transaction is ongoing and includes the partition.
 
-That confirmation can become stale. A `VerificationGuard` detects whether a marker of the producer was written locally,
-or a partition's leader epoch changed, before the response arrived. If so, we verify again. There is no await between
-the last check of the guard and the append. A large request does yield between appends, and holds a guard for that time
-too.
+That confirmation can become stale. A `VerificationGuard` detects whether a marker of the producer was written locally, or a
+partition's leader epoch changed, before the response arrived. If so, we verify again. There is no await between the last
+check of the guard and the append. A large request does yield between appends, and holds a guard for that time too.
 
 Kafka counterpart: VerificationGuard.
 """

@@ -148,8 +148,7 @@ class TransactionCoordinator(Coordinator[TransactionCommand, Record]):
     ) -> ErrorCode | list[ErrorCode] | PendingVerification:
         """Add or verify partitions that this broker leads, before a transactional append. This never raises.
 
-        Return the command's result, an error code such as COORDINATOR_NOT_AVAILABLE, or a `PendingVerification` to
-        await.
+        Return the command's result, an error code such as COORDINATOR_NOT_AVAILABLE, or a `PendingVerification` to await.
         """
         pending: PendingErrors | None = None
         try:

@@ -59,7 +59,8 @@ class ZnodeOffsets:
 
 
 def is_valid_znode_name(group_id: str) -> bool:
-    """Return whether the group ID is a single path segment, so that it cannot reach other znodes. Kafka 3.9 does not
-    check.
+    """Return whether the group ID is a single path segment, so that it cannot reach other znodes.
+
+    Kafka 3.9 does not check.
     """
     return group_id not in ("", ".", "..") and "/" not in group_id and group_id.isprintable()

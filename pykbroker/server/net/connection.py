@@ -1,5 +1,4 @@
-"""One connection as a state machine over a Transport: it frames requests, passes them to a service, and sends the
-responses.
+"""One connection as a state machine: it frames requests, passes them to a service, and sends the responses.
 
 Most requests are handled at once, and a task per connection would cost more than they do
 (docs/decisions/0005-one-poller.md). So nothing here blocks. The poller calls `on_ready` when the transport may have
@@ -32,10 +31,10 @@ Invariants:
 If the peer sends EOF, a waiting request is notified (`when_ended`) and responds with what it has. Most such peers are
 gone, but a few still read, so the connection closes only when it reads the EOF or a send fails.
 
-Example: one read returns three frames: a Metadata request, a Fetch that has to wait, and a Heartbeat. `_process` responds
-to the first, and stops at the Fetch, which is now WAITING. `_pump` sends the Metadata response, and the Heartbeat stays
-in the buffer. Later a record arrives, and the service calls `complete`. That sends the Fetch response, and then processes
-the Heartbeat.
+Example: one read returns three frames: a Metadata request, a Fetch that has to wait, and a Heartbeat. `_process`
+responds to the first, and stops at the Fetch, which is now WAITING. `_pump` sends the Metadata response, and the
+Heartbeat stays in the buffer. Later a record arrives, and the service calls `complete`. That sends the Fetch response,
+and then processes the Heartbeat.
 
 Kafka counterpart: KafkaChannel.
 """

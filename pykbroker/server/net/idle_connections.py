@@ -17,8 +17,9 @@ HALF_OPEN_MS = 30_000  # how long a request may stay pending after the client ha
 
 
 async def close_idle(connections: Iterable[Connection], max_idle_ms: int, clock: Clock) -> None:
-    """Close idle connections until cancelled. `connections` is a live view, and a `max_idle_ms` of 0 or less is
-    unlimited.
+    """Close idle connections until cancelled.
+
+    `connections` is a live view, and a `max_idle_ms` of 0 or less is unlimited.
     """
     interval_s = max(0.1, min(30.0, max_idle_ms / 4000)) if max_idle_ms > 0 else 30.0
     while True:

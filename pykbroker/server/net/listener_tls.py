@@ -187,8 +187,9 @@ class ListenerTls:
             )
 
     def principal_of(self, tls: ssl.SSLObject) -> Principal:
-        """Return the client's principal. Raise ssl.SSLError if its certificate maps to none, or its cipher suite is
-        disabled.
+        """Return the client's principal.
+
+        Raise ssl.SSLError if its certificate maps to none, or its cipher suite is disabled.
         """
         self.check_suite(tls.cipher())
         certificate = None if self._uses_sasl else tls.getpeercert(binary_form=True)

@@ -12,9 +12,8 @@ the leader is alone and rejects writes.
 4. Every few seconds the broker repeats the failed reads and writes a probe file. When that succeeds, it uses the logs
    again and notifies the controller a second time, because only then does Kafka's controller consider them online.
 
-A replica that is the only ISR member stays the leader. Its data can be read, and writes succeed once there is free
-space. If another replica joins the ISR first, the controller is notified as in step 2. server/upkeep/full_disks.py frees
-the space.
+A replica that is the only ISR member stays the leader. Its data can be read, and writes succeed once there is free space. If
+another replica joins the ISR first, the controller is notified as in step 2. server/upkeep/full_disks.py frees the space.
 
 Kafka counterpart: ReplicaManager.handleLogDirFailure, which needs a restart to recover.
 """
@@ -161,8 +160,9 @@ class FailedLogDirs:
         return [(each.topic, each.index) for each in self._partitions() if self._must_leave_isr(each)]
 
     def _must_leave_isr(self, partition: Partition) -> bool:
-        """Return whether a replica is offline and not the only ISR member. A follower may be a member without knowing
-        it yet.
+        """Return whether a replica is offline and not the only ISR member.
+
+        A follower may be a member without knowing it yet.
         """
         return partition.is_offline and partition.isr != (self._broker_id,)
 

@@ -62,8 +62,7 @@ class TimestampSearcher:
     """Searches logs by timestamp without blocking the event loop.
 
     A search runs in steps of about a millisecond (log/segments/timestamp_search.py). Decompressing a batch can take longer,
-    so it runs in a worker thread. All searches share one thread, so a client that searches a lot delays only other
-    searches.
+    so it runs in a worker thread. All searches share one thread, so a client that searches a lot delays only other searches.
     """
 
     def __init__(self, threads: Threads) -> None:

@@ -5,8 +5,7 @@ election, so no consumer may see it, and the broker must not acknowledge it with
 line, which is the *high watermark*, and wakes whatever waits for it to move (waiters.py).
 
 What a replica may do depends on its `Role`. A LEADER appends and computes the high watermark, a FOLLOWER copies both, and
-the three other roles belong to a leader that is giving way. A leader can also be *in doubt*. roles.py lists the
-transitions.
+the three other roles belong to a leader that is giving way. A leader can also be *in doubt*. roles.py lists the transitions.
 
 An append is synchronous. It validates, writes, advances the high watermark and wakes the waiters without an await in
 between, so records are stored in the order of the calls and no lock is needed.
@@ -37,8 +36,8 @@ nothing, because broker 3 is still at 100. Now one of three things happens:
 - Broker 3 fetches from 110 too. The high watermark becomes 110, the producer is acknowledged, and the consumers are woken.
 - Broker 3 leaves the ISR. With `min.insync.replicas=2` the result is the same. With 3, the producer gets
   NOT_ENOUGH_REPLICAS_AFTER_APPEND, and the records stay in the log, uncommitted.
-- The controller elects broker 3. The producer gets NOT_LEADER_OR_FOLLOWER and retries there, and this log is truncated to
-  100.
+- The controller elects broker 3. The producer gets NOT_LEADER_OR_FOLLOWER and retries there, and this log
+  is truncated to 100.
 
 `Partition` declares all state of a replica, and only its methods assign its fields. Its parts are `PartitionWaiters`,
 `FlushStatus` and `DiskFaults`. The functions in follower_tracking.py, offset_lookups.py, record_deletion.py and
@@ -639,8 +638,8 @@ class Partition:
         """Append one batch. See `Log.append` for `checked` and `header`.
 
         Raises:
-            ApiError: NOT_LEADER_OR_FOLLOWER, NOT_ENOUGH_REPLICAS (for `required_acks=-1` or invariant 6), or an error of
-                the log.
+            ApiError: NOT_LEADER_OR_FOLLOWER, NOT_ENOUGH_REPLICAS (for `required_acks=-1` or invariant 6), or an
+                error of the log.
             OSError: The write failed.
         """
         if not self.is_leader:

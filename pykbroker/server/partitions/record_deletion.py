@@ -1,8 +1,8 @@
 """DeleteRecords: advancing a partition's log start offset, and waiting for the followers to do the same.
 
-The records become invisible at once. Followers learn the new log start offset from their next fetch response and report
-their own once it is durable. The low watermark is the lowest log start offset of all replicas that are live or can be
-elected.
+The records become invisible at once. Followers learn the new log start offset from their next fetch response and
+report their own once it is durable. The low watermark is the lowest log start offset of all replicas that are live
+or can be elected.
 
 Kafka counterparts: Partition.deleteRecordsOnLeader, Partition.lowWatermarkIfLeader, DelayedDeleteRecords.
 """
@@ -19,8 +19,7 @@ HIGH_WATERMARK = -1
 
 
 def delete_records(partition: Partition, before_offset: int) -> int:
-    """Advance the log start offset to `before_offset`, or to the high watermark for -1, and return the log start
-    offset.
+    """Advance the log start offset to `before_offset`, or to the high watermark for -1, and return it.
 
     Raises:
         ApiError: NOT_LEADER_OR_FOLLOWER, OFFSET_OUT_OF_RANGE, or POLICY_VIOLATION for a topic that is only compacted.

@@ -4,9 +4,9 @@ A log belongs to a topic by its topic ID, and not by its name alone. A log that 
 log. It is renamed and never deleted: a crash during a topic deletion leaves such a log, but so does metadata that was
 lost or restored from a backup. A log is deleted only if the controller says so or if it was never written to.
 
-If the disk fails during a deletion that the controller has requested, the log is *undeleted*. Its deletion is retried, and
-its records must be gone before a new log gets its name, because a log that has lost its topic ID would pass for the new
-topic's.
+If the disk fails during a deletion that the controller has requested, the log is *undeleted*. Its deletion is
+retried, and its records must be gone before a new log gets its name, because a log that has lost its topic ID would
+pass for the new topic's.
 
 Only `open` and `create` raise an error for a disk failure, because their callers need the log.
 

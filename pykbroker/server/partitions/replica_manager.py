@@ -10,8 +10,8 @@ a log that existed at startup, or for a new one, is *deferred* until the partiti
 only the open partitions, and `open_deferred` opens the others. The command for a log that needs recovery is deferred
 too, until a worker thread has recovered it and `end_recovery` is called.
 
-A lookup by name or by topic ID takes two dictionary lookups and allocates no key. Periodic work on the logs is in
-server/upkeep.
+A lookup by name or by topic ID takes two dictionary lookups and allocates no key. Periodic work on the
+logs is in server/upkeep.
 
 Kafka counterpart: ReplicaManager.
 """
@@ -153,8 +153,7 @@ class ReplicaManager:
         """Return a partition, opening it if it was deferred.
 
         Raises:
-            ApiError: UNKNOWN_TOPIC_OR_PARTITION, KAFKA_STORAGE_ERROR, or NOT_LEADER_OR_FOLLOWER if it has no replica
-                here.
+            ApiError: UNKNOWN_TOPIC_OR_PARTITION, KAFKA_STORAGE_ERROR, or NOT_LEADER_OR_FOLLOWER if it has no replica here.
         """
         try:
             return self._topics[topic][index]
@@ -248,9 +247,7 @@ class ReplicaManager:
         return partitions[0].topic if partitions else None
 
     def hosts_earlier_topic(self, topic: str, topic_id: bytes) -> bool:
-        """Return whether the local replicas belong to an earlier topic of this name, whose deletion this broker has
-        missed.
-        """
+        """Return whether the local replicas belong to an earlier topic of this name, whose deletion was missed."""
         return self.hosted_topic_id(topic) not in (None, topic_id)
 
     def leader_epoch(self, topic: str, index: int) -> int:

@@ -149,8 +149,8 @@ class WakeupQueue:
 class RequestWaiter:
     """A Fetch that waits for `missing_bytes` more bytes on any of its partitions, or a Produce that waits for a change.
 
-    Always call `close` or `suspend`, or the partitions keep the waiter. Its turn ends `wait`, or calls `on_resume` if that
-    is set.
+    Always call `close` or `suspend`, or the partitions keep the waiter. Its turn ends `wait`, or calls `on_resume`
+    if that is set.
     """
 
     __slots__ = (

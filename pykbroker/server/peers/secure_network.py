@@ -1,7 +1,6 @@
 """Inter-broker connections with TLS and SASL. Kafka counterparts: SslChannelBuilder, SaslChannelBuilder.
 
-Like `Network`, this provides `connect` for tasks and `connect_transport` for a poller. PLAINTEXT clusters do not import
-it.
+Like `Network`, this provides `connect` for tasks and `connect_transport` for a poller. PLAINTEXT clusters do not import it.
 """
 
 from __future__ import annotations

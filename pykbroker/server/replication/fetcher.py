@@ -27,8 +27,7 @@ Invariants:
 4. A partition with disk work is BUSY, and so left out of the requests, while the others continue. A request therefore
    reports only what is on the disk wherever `Partition.is_flush_due` requires that
    (core/controller/log_choice.py). For the same reason it reports the durable log start offset.
-5. A request that was cancelled or has failed is followed by a full one, because the leader may or may not have processed
-   it.
+5. A request that was cancelled or has failed is followed by a full one, because the leader may or may not have processed it.
 
 Divergence. A request carries the leader epoch of each log's last record. If the leader's log differs there, the response
 says where the logs diverge, and the follower truncates and fetches again (KIP-595). After OFFSET_OUT_OF_RANGE, the
@@ -39,8 +38,8 @@ Example: a fetcher follows a-0 and b-0. The controller makes its leader the lead
 1. `add_partition` finds a request in flight that lacks c-0. No response arrives within 20 ms and the time of a
    reconnect, so the request is cancelled. A fetcher of 100 partitions or more that has just had another change would
    wait for 2 s.
-2. The task sends a full request for all three partitions. The response has records for a-0, and says that c-0 diverges at
-   70.
+2. The task sends a full request for all three partitions. The response has records for a-0, and says that
+   c-0 diverges at 70.
 3. `_on_response` appends to a-0 and makes c-0 BUSY. It returns no request, because the task has disk work to start.
 4. The truncation takes longer than the task waits for it, so the next requests leave c-0 out, and ask for short waits.
 5. When the truncation is durable, c-0 is FETCHING again, and the next request asks for it from offset 70.

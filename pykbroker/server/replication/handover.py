@@ -28,10 +28,9 @@ Invariants:
 4. A partition whose ISR is only this broker is in no batch. No other replica could take over, so it serves until the end.
 
 Example: a broker with thousands of replicas stops, and one of its followers hangs. The first batch is suspended, while
-the other partitions still serve. That follower does not fetch the final high watermarks, so the exchange times out after
-0.5 s. Each further batch would repeat that wait, so the broker suspends all partitions, waits another 0.5 s, and sends
-one request for all of them. If the controller has changed meanwhile, the broker repeats the request up to MAX_RETRIES
-times.
+the other partitions still serve. That follower does not fetch the final high watermarks, so the exchange times out after 0.5
+s. Each further batch would repeat that wait, so the broker suspends all partitions, waits another 0.5 s, and sends one
+request for all of them. If the controller has changed meanwhile, the broker repeats the request up to MAX_RETRIES times.
 
 Kafka counterpart: KafkaServer.controlledShutdown.
 """

@@ -1,9 +1,9 @@
 """How a follower aligns its log with the leader's.
 
-A follower may have uncommitted records from a former leader. It truncates them when the new leader reports that the logs
-diverge. No consumer has seen them, because they were above the high watermark. After an unclean election or a
-restore, the leader may also lack committed records. The follower keeps all records that may be committed in quarantine
-(log/segments/quarantine.py).
+A follower may have uncommitted records from a former leader. It truncates them when the new leader reports that
+the logs diverge. No consumer has seen them, because they were above the high watermark. After an unclean
+election or a restore, the leader may also lack committed records. The follower keeps all records that may be
+committed in quarantine (log/segments/quarantine.py).
 
 Each function raises OSError if the disk fails. After a failed truncation, the log rejects appends until it is reopened.
 

@@ -29,8 +29,7 @@ MAX_INLINE_BYTES = 8 * 1024  # A longer message is processed in a worker thread.
 
 
 class SaslAuthenticationError(Exception):
-    """Authentication failed. The client gets the message, so it must reveal neither a secret nor whether the user
-    exists.
+    """Authentication failed. The client gets the message, so it must reveal neither a secret nor whether the user exists.
 
     Attributes:
         user: The name that the client gave, for the broker's log. It is empty if the client did not get that far.

@@ -271,8 +271,9 @@ def reject_expected_claims(settings: ListenerSettings, enabled_by: str) -> None:
 
 
 def claim_rules(settings: ListenerSettings) -> ClaimRules:
-    """Return the claim rules for signed tokens. Raise ConfigError if the issuer or audience is missing without an
-    opt-out.
+    """Return the claim rules for signed tokens.
+
+    Raise ConfigError if the issuer or audience is missing without an opt-out.
     """
     issuer = settings.text(ISSUER)
     audiences = settings.listing(AUDIENCE)

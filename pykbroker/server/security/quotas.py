@@ -62,8 +62,7 @@ def quota_windows(config: BrokerConfig) -> tuple[Windows, Windows]:
 
 
 class RateQuota:
-    """One client's byte rate or request rate quota. Amounts are in the quota's unit, and times in monotonic
-    milliseconds.
+    """One client's byte rate or request rate quota. Amounts are in the quota's unit, and times in monotonic milliseconds.
 
     Attributes:
         max_burst: The largest amount that an idle client can use at once without being throttled.

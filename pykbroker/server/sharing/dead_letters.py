@@ -192,8 +192,7 @@ class DeadLetterWriter(NamedTuple):
     async def _read_contents(
         self, source: Partition, first: int, last: int
     ) -> tuple[Mapping[int, Content], int]:
-        """Read keys and values by offset, omitting deleted records. Also return the offset after the range that was
-        read.
+        """Read keys and values by offset, omitting deleted records. Also return the offset after the range that was read.
 
         A small batch may decompress to a large size, so decoding runs in a worker thread.
         """

@@ -5,8 +5,8 @@ retention or DeleteRecords allows to delete is removed without file.delete.delay
 
 1. Followers request their leaders' log start offsets, because they have stopped fetching.
 2. Retention deletes the expired segments.
-3. If a log's first segment has few records that are not deleted, they are copied to a new file
-   (log/segments/segment_shrink.py).
+3. If a log's first segment has few records that are not deleted, they are copied to
+   a new file (log/segments/segment_shrink.py).
 
 Deleting a log's last segment needs space for the next one, and step 3 for the copy. Each directory has a reserve for
 that, which is refilled as soon as there is free space. It has RESERVE_BYTES, and in a cluster also space for the last two

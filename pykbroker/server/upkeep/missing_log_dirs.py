@@ -98,8 +98,7 @@ class MissingLogDirs:
 def identities_at(files: Files, path: str) -> set[str]:
     """Return the identities of the directory and its lock file, if they exist. This may run in a worker thread.
 
-    Either one is enough for a match, because some file systems renumber files, and an operator may remove the lock
-    file.
+    Either one is enough for a match, because some file systems renumber files, and an operator may remove the lock file.
     """
     identities: set[str] = set()
     with suppress(FileNotFoundError, NotADirectoryError):

@@ -1,5 +1,4 @@
-"""Detection of lost or outdated metadata, and upkeep of the local copy that makes it possible. Kafka has no
-counterpart.
+"""Detection of lost or outdated metadata, and upkeep of the local copy that makes it possible. Kafka has no counterpart.
 
 Each log directory has a *local copy* of the topics, configs and ACLs, with a change count
 (log/directories/metadata_copy.py). The broker writes it a second after a change and at a clean shutdown. A large copy is
@@ -346,8 +345,9 @@ class MetadataRecovery:
             self._session = session
 
     async def check_after_reconnects(self, register: Callable[[], Awaitable[None]]) -> None:
-        """Check for a loss whenever the session resumes, until cancelled. `register` re-registers, which runs the
-        recovery.
+        """Check for a loss whenever the session resumes, until cancelled.
+
+        `register` re-registers, which runs the recovery.
         """
         while True:
             await self._reconnected.wait()

@@ -1,9 +1,8 @@
 """Before it registers, a broker that has lost logs removes itself from their ISRs.
 
-It cannot do so later, because any controller may elect a registered broker. log/directories/log_incarnation.py detects
-which logs are missing, and core/controller/partitions_without_logs.py decides the new states. If nothing is lost, this
-costs a startup one write to the store and one to each log directory. After an unclean shutdown it also reads each topic's
-znode.
+It cannot do so later, because any controller may elect a registered broker. log/directories/log_incarnation.py detects which
+logs are missing, and core/controller/partitions_without_logs.py decides the new states. If nothing is lost, this costs a
+startup one write to the store and one to each log directory. After an unclean shutdown it also reads each topic's znode.
 """
 
 from __future__ import annotations

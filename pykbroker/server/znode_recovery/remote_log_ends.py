@@ -1,9 +1,9 @@
 """Fetching the log end offsets of a registered broker that is unaware of a metadata loss.
 
-If a machine with both the metadata and a broker is restored from a backup, that broker sees nothing wrong. It keeps its
-leaderships, but lacks everything that was written after the backup. The other brokers detect the loss when they start
-(restore_from_logs.py). Before they follow that broker, they ask for its log end offsets, and wait long enough for its
-log recovery.
+If a machine with both the metadata and a broker is restored from a backup, that broker sees nothing wrong. It keeps
+its leaderships, but lacks everything that was written after the backup. The other brokers detect the loss when they
+start (restore_from_logs.py). Before they follow that broker, they ask for its log end offsets, and wait long enough
+for its log recovery.
 """
 
 from __future__ import annotations

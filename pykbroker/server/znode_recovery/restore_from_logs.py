@@ -18,9 +18,9 @@ A broker reports if one of these holds (loss_detection.py):
 The first broker to detect the loss creates /brokers/witnesses. Metadata that was written after that transaction is
 trusted, and older metadata is not (server/cluster/recovery_progress.py).
 
-If other brokers are already registered, a report ends by deleting /controller, so that a new controller reloads all
-partition states. Kafka administrators force a reload in the same way. When nothing is lost, the checks cost a startup
-three reads.
+If other brokers are already registered, a report ends by deleting /controller, so that a new controller reloads
+all partition states. Kafka administrators force a reload in the same way. When nothing is lost, the checks cost
+a startup three reads.
 """
 
 from __future__ import annotations

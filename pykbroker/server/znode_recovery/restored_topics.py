@@ -217,8 +217,8 @@ class TopicRecovery:
     def _was_deleted(self, name: str, stored: znodes.Assignment, local_logs: Collection[bytes]) -> bool:
         """Return whether the stored topic was deleted after the backup.
 
-        It was if this broker has logs of another topic with that name, or if a local copy that is known to be newer
-        lacks it.
+        It was if this broker has logs of another topic with that name, or if a local copy that is known to
+        be newer lacks it.
         """
         if stored.topic_id is None or stored.topic_id in local_logs:
             return False
@@ -231,8 +231,7 @@ class TopicRecovery:
     def _choose_topic_id(self, name: str, local_logs: Mapping[bytes, Mapping[int, FoundLog]]) -> bytes:
         """Choose which of several topics with the same name to recover.
 
-        Prefer the one in the local copy, then one whose logs are not strays, and then the one with the latest leader
-        epoch.
+        Prefer the one in the local copy, then one whose logs are not strays, and then the one with the latest leader epoch.
         """
         copied = self._copy_of(name)
         if copied is not None and copied.topic_id is not None and copied.topic_id in local_logs:

@@ -1,9 +1,8 @@
 """The check that tells lost metadata from a `zookeeper.connect` that points to the wrong store.
 
 Metadata recovery is safe only in the store where the metadata used to be. In another store, the broker would fork its
-cluster: it would lead partitions that others lead in the original, and on its return the records that it had
-acknowledged would count as the latest. So startup fails instead. An operator who does want the new store runs
-`pykbroker recover`.
+cluster: it would lead partitions that others lead in the original, and on its return the records that it had acknowledged
+would count as the latest. So startup fails instead. An operator who does want the new store runs `pykbroker recover`.
 """
 
 from __future__ import annotations

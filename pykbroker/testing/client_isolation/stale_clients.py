@@ -7,9 +7,8 @@ deleted and recreated on Kafka: they notice it and start over. Three cases need 
   once more, without a member ID, before they rejoin. The new, empty group would accept that commit, and the client
   would skip records of the new topic. So such a commit is rejected until its connection has rejoined.
 - Members of the consumer protocol treat GROUP_ID_NOT_FOUND as fatal. They get UNKNOWN_MEMBER_ID instead, and rejoin.
-- Producers keep their transactional IDs. An open transaction is aborted, which fences its producer. librdkafka
-  would retry a partition that it remembers for minutes before it refreshes its metadata, so that topic is
-  recreated.
+- Producers keep their transactional IDs. An open transaction is aborted, which fences its producer. librdkafka would retry a
+  partition that it remembers for minutes before it refreshes its metadata, so that topic is recreated.
 """
 
 from __future__ import annotations

@@ -24,8 +24,9 @@ def parse_pairs(pairs: Sequence[str]) -> dict[str, str]:
 
 
 class ControlTarget(NamedTuple):
-    """`control` is the control port's HOST:PORT. `broker` names one of its additional brokers, or is None for the main
-    one.
+    """`control` is the control port's HOST:PORT.
+
+    `broker` names one of its additional brokers, or is None for the main one.
     """
 
     control: str

@@ -269,8 +269,7 @@ def run(plan: DevPlan, open_console: OpenConsole) -> int:
     """Serve until SIGTERM, Ctrl-C or SIGHUP, and return the exit code.
 
     Args:
-        open_console: Starts the web console for the broker and for those started at the control port, and returns its
-            URL.
+        open_console: Starts the web console for the broker and for those started at the control port, and returns its URL.
 
     Raises:
         StartError: The broker cannot start.

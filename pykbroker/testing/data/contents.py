@@ -78,8 +78,8 @@ class Member(NamedTuple):
 
     Attributes:
         client_id, member_id: The member's IDs.
-        partitions: Its assigned (topic, partition) pairs, in order. For a streams group, the input partitions of its
-            active tasks.
+        partitions: Its assigned (topic, partition) pairs, in order. For a streams group, the input partitions
+            of its active tasks.
     """
 
     client_id: str

@@ -135,9 +135,9 @@ class RecordMethods(TopicMethods):
         Kafka's errors are raised as `ApiError`.
 
         Args:
-            form: "records" is anything that `pykbroker import` reads, such as lines of `{"key": "42", "value": {"id": 42}}`.
-                With "lines", each line that is not blank is a value. With "table", each row of a CSV file becomes a
-                JSON object.
+            form: "records" is anything that `pykbroker import` reads, such as lines of
+                `{"key": "42", "value": {"id": 42}}`. With "lines", each line that is not blank is a value. With "table",
+                each row of a CSV file becomes a JSON object.
             key_separator: With "lines": separates the key from the value.
             key_column: With "table": the column that has each record's key.
             partitioner: Chooses the partition of a record that has a key and names no partition, as in `produce`.

@@ -56,8 +56,8 @@ async def clear(
 ) -> list[str]:
     """Abort open transactions, delete all topics, and restore the startup topics and `setup`.
 
-    Groups disappear with their internal topic. Transactional IDs stay, because running programs may still use them
-    (client_isolation/).
+    Groups disappear with their internal topic. Transactional IDs stay, because running programs may
+    still use them (client_isolation/).
 
     Args:
         next_epochs: The leader epochs at which topics start from now on. The caller updates it at each deletion,

@@ -2,9 +2,8 @@
 
     async def action(hit: FaultHit, request, call_next) -> the response, or None to send none
 
-`call_next(request)` passes the request to the next fault or to the handler. So faults compose, and each decides whether
-the request is processed before it fails. The handlers build the error responses, which therefore have Kafka's fields
-and quirks.
+`call_next(request)` passes the request to the next fault or to the handler. So faults compose, and each decides whether the
+request is processed before it fails. The handlers build the error responses, which therefore have Kafka's fields and quirks.
 """
 
 from __future__ import annotations

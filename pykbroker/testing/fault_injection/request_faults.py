@@ -137,8 +137,9 @@ class RequestSelector:
 
     @request_fault
     def coordinator_unavailable(self) -> Action:
-        """Respond as if the group or transaction coordinator had moved: NOT_COORDINATOR, and COORDINATOR_NOT_AVAILABLE
-        in FindCoordinator.
+        """Respond as if the group or transaction coordinator had moved.
+
+        The error is NOT_COORDINATOR, and COORDINATOR_NOT_AVAILABLE in FindCoordinator.
         """
         return self._fail_by_api(NO_COORDINATOR)
 

@@ -156,8 +156,9 @@ class Supervisor:
         raise BrokerDownError
 
     def stop(self) -> None:
-        """Begin a clean shutdown, if the broker is up. Injected disk latency ends, so that it does not delay the
-        shutdown.
+        """Begin a clean shutdown, if the broker is up.
+
+        Injected disk latency ends, so that it does not delay the shutdown.
         """
         self.disk_faults.delay_s = 0.0
         self._stopping = True

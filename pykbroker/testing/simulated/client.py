@@ -43,8 +43,7 @@ class Client(trio.abc.AsyncResource):
     async def request(self, api: str, version: int | None = None, **fields: Any) -> Any:
         """Send a request with these fields (see wire/messages) and return its response.
 
-        The default `version` is the highest that pykbroker supports. A closed connection raises
-        trio.BrokenResourceError.
+        The default `version` is the highest that pykbroker supports. A closed connection raises trio.BrokenResourceError.
         """
         version = BY_NAME[api].highest if version is None else version
         await self.send(api, version, **fields)

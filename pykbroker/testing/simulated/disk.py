@@ -34,8 +34,7 @@ def failure(number: int, path: str | None = None) -> OSError:
 class Inode:
     """A file's content, and the undo log of its unsynced changes.
 
-    An entry of `unsynced` holds a position, the overwritten bytes and the previous file size. `number` is unique per
-    file.
+    An entry of `unsynced` holds a position, the overwritten bytes and the previous file size. `number` is unique per file.
     """
 
     __slots__ = ("data", "modified_ms", "number", "unsynced")

@@ -1,7 +1,7 @@
 """The sockets of the in-memory network: transports, Trio streams over them, and listening ports.
 
-Each socket has a number in place of a file descriptor. A poller watches it by that number, or a task waits for its next
-change.
+Each socket has a number in place of a file descriptor. A poller watches it by that number, or a task waits
+for its next change.
 """
 
 from __future__ import annotations

@@ -17,9 +17,8 @@ Arguments = TypeVarTuple("Arguments")
 class InlineThreads:
     """Runs blocking work inline on the event loop. Nothing runs in parallel, so a run is deterministic.
 
-    `takes_s` returns the virtual duration of the next job; by default, jobs take no time. The job runs partway through
-    that duration and its caller resumes at the end, as with a real disk, so the job can miss events that happen in the
-    meantime.
+    `takes_s` returns the virtual duration of the next job; by default, jobs take no time. The job runs partway through that
+    duration and its caller resumes at the end, as with a real disk, so the job can miss events that happen in the meantime.
     """
 
     def __init__(self, takes_s: Callable[[], float] | None = None) -> None:

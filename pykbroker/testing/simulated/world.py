@@ -93,8 +93,7 @@ class Host:
     def kill(self, disk: MemoryDisk | None = None) -> None:
         """Kill the host's processes. All written data survives.
 
-        `disk` replaces the host's disk, for example with an empty one or with an older copy from
-        `MemoryDisk.after_kill`.
+        `disk` replaces the host's disk, for example with an empty one or with an older copy from `MemoryDisk.after_kill`.
         """
         self.owner.network.host(self.name).crash()
         self._boot(self.disk.after_kill() if disk is None else disk.after_kill())

@@ -15,8 +15,8 @@ partial_import   how far an interrupted import got
 librdkafka       shared code of `record_sender`, `record_receiver` and `share_receiver`, which use that library
 failure          errors that state the cause and the fix
 
-Any function may raise a StartError, such as `CommandError`, whose message ends the command. Docstrings mention only
-other errors.
+Any function may raise a StartError, such as `CommandError`, whose message ends the command. Docstrings
+mention only other errors.
 """
 
 TopicPartition = tuple[str, int]

@@ -42,8 +42,8 @@ class ConnectionOptions(NamedTuple):
 
     Attributes:
         max_response_bytes: A larger response is not read, and makes the connection unusable.
-        detects_dead_peer: The connection fails within seconds if the broker's host is unreachable. This suits a server,
-            which reconnects.
+        detects_dead_peer: The connection fails within seconds if the broker's host is unreachable. This suits
+            a server, which reconnects.
     """
 
     client_id: str = "pykbroker-command"

@@ -1,5 +1,4 @@
-"""JSON output for the records of __consumer_offsets, __transaction_state and __share_group_state, with Kafka's field
-names.
+"""JSON for the records of __consumer_offsets, __transaction_state and __share_group_state, with Kafka's field names.
 
 `dump_key_and_value` imitates kafka-dump-log.sh, and `format_internal_record` the console consumer's formatters. Unlike
 those, it ends each record with a newline.

@@ -100,8 +100,9 @@ def create_client(client_class: Callable[[dict[str, Any]], Any], settings: dict[
 def librdkafka_settings(
     cluster: Cluster, defaults: Mapping[str, Any], overrides: Mapping[str, str]
 ) -> dict[str, Any]:
-    """Build librdkafka's settings. `overrides`, under Kafka's names, win over --command-config, which wins over
-    `defaults`.
+    """Build librdkafka's settings.
+
+    `overrides`, under Kafka's names, win over --command-config, which wins over `defaults`.
     """
     return {
         "log_level": QUIET,

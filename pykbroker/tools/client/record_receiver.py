@@ -351,9 +351,7 @@ class GroupReceiver(Receiver):
             self._consumer.subscribe(self._topics, on_assign=self._on_assign)
 
     def _on_assign(self, consumer: Consumer, partitions: list[LibraryPartition]) -> None:
-        """Assign partitions and store their start offsets, so that the next consumer does not skip records written
-        meanwhile.
-        """
+        """Assign partitions and store their start offsets, so that the next consumer skips no record written meanwhile."""
         self.is_reading |= not partitions  # There are more members than partitions.
         new = []
         if self._reset_timestamp is not None:

@@ -1,8 +1,7 @@
 """A producer that writes batches byte for byte, for `import` and `replay`.
 
-librdkafka replaces a timestamp of 0 with the current time, and rejects header names that are not UTF-8. A broker that
-stops or loses leadership may have appended a batch without acknowledging it, so batches are idempotent and safe to
-retry.
+librdkafka replaces a timestamp of 0 with the current time, and rejects header names that are not UTF-8. A broker that stops
+or loses leadership may have appended a batch without acknowledging it, so batches are idempotent and safe to retry.
 """
 
 from __future__ import annotations

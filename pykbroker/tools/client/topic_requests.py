@@ -49,8 +49,7 @@ def create_topic(
 ) -> CreatableTopicResult:
     """Create a topic, and return the result, which may have an error code.
 
-    None for `partitions` or `replicas` means the broker's default. `brokers` is an explicit assignment, which implies
-    both.
+    None for `partitions` or `replicas` means the broker's default. `brokers` is an explicit assignment, which implies both.
     """
     topic = CreatableTopic(
         name=name,

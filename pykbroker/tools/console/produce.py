@@ -42,8 +42,8 @@ def show_topic_subjects(params: Params) -> Any:
 def plan_record(cluster: Cluster, params: Params) -> Change:
     """Produce a record with `key`, `value` and `headers` to `topic`, and to `partition` if that is given.
 
-    `like` names an existing record as for `read_record`, which supplies the absent parts. The key and the value can be
-    {"schema": JSON}.
+    `like` names an existing record as for `read_record`, which supplies the absent parts. The key and the value
+    can be {"schema": JSON}.
     """
     name = params.text("topic")
     (topic,) = require_topics(cluster, [name])

@@ -190,8 +190,8 @@ def read_config(value: Document) -> Document:
 def needs_repair(key: Key, value: Document) -> bool:
     """Return whether a record has metadata or rules that are not in Confluent's form.
 
-    Early builds of version 0.1.0 stored them as clients sent them. Confluent's registry fails on some, such as a rule
-    without `kind`.
+    Early builds of version 0.1.0 stored them as clients sent them. Confluent's registry fails on some, such as
+    a rule without `kind`.
     """
     converters = {
         **dict.fromkeys(("metadata", "defaultMetadata", "overrideMetadata"), parse_metadata),

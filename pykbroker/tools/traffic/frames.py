@@ -31,10 +31,9 @@ class FrameSplitter:
     """Splits one direction of a connection into chunks that do not cross message boundaries.
 
     Args:
-        prefix_bytes: The first chunk of a message has at least this many bytes after the length, unless the message is
-            shorter.
-        describe_foreign: Names the protocol that starts with the given four bytes, or returns "" if it could be
-            Kafka's.
+        prefix_bytes: The first chunk of a message has at least this many bytes after the length, unless
+            the message is shorter.
+        describe_foreign: Names the protocol that starts with the given four bytes, or returns "" if it could be Kafka's.
     """
 
     def __init__(self, prefix_bytes: int, describe_foreign: Callable[[bytes], str]) -> None:

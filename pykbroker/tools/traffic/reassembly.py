@@ -30,8 +30,9 @@ class TcpReassembler:
         self._follows_gap = False
 
     def add(self, sequence: int, data: bytes, missing: int = 0) -> list[StreamPart]:
-        """Add a segment and return the data that is now in order. `missing` counts its trailing bytes that were not
-        captured.
+        """Add a segment and return the data that is now in order.
+
+        `missing` counts its trailing bytes that were not captured.
         """
         if self.next_sequence is None:
             self.next_sequence = sequence

@@ -70,8 +70,9 @@ def existing_topics(cluster: Cluster, deleted: Collection[str]) -> list[str]:
 
 
 def create_missing_topics(cluster: Cluster, required: Mapping[str, int]) -> Iterator[str]:
-    """Create the missing topics and wait for their leaders. Yield a message for each, and for each with too few
-    partitions.
+    """Create the missing topics and wait for their leaders.
+
+    Yield a message for each, and for each with too few partitions.
     """
     existing = {topic.name: len(topic.partitions) for topic in all_topics(cluster)} if required else {}
     missing = required.keys() - existing.keys()

@@ -1,7 +1,6 @@
 """A very large request does not block other clients.
 
-The tests measure the event loop's CPU time during another client's round trip, so other load on the machine does not
-count.
+The tests measure the event loop's CPU time during another client's round trip, so other load on the machine does not count.
 """
 
 from __future__ import annotations

@@ -1,8 +1,7 @@
 """Send every request as every user, and reduce each response to a string that can be compared.
 
-record.py stores Apache Kafka's results in kafka-VERSION.json, and test_acl_matrix.py compares pykbroker's with
-them. A result contains what authorization affects: all error codes, whether resource names are shown, and the
-authorized operations.
+record.py stores Apache Kafka's results in kafka-VERSION.json, and test_acl_matrix.py compares pykbroker's with them. A
+result contains what authorization affects: all error codes, whether resource names are shown, and the authorized operations.
 """
 
 from __future__ import annotations

@@ -1,7 +1,6 @@
 """Record Apache Kafka's results for the ACL matrix: python -m tests.programs.acl_matrix.record 4.4.0 (or 3.9.2).
 
-This needs Java 17 and Maven. Review the diff of kafka-VERSION.json afterwards: it shows changes in Kafka and new
-cases.
+This needs Java 17 and Maven. Review the diff of kafka-VERSION.json afterwards: it shows changes in Kafka and new cases.
 """
 
 from __future__ import annotations

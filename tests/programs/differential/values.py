@@ -1,7 +1,7 @@
 """The field values of random requests: mostly existing names and IDs, often similar ones, and sometimes invalid ones.
 
-VALUES maps `Struct.field`, `Api.field` or `field` to a function that generates the value. All randomness comes from the
-pool.
+VALUES maps `Struct.field`, `Api.field` or `field` to a function that generates the value. All randomness
+comes from the pool.
 """
 
 from __future__ import annotations

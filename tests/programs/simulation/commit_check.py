@@ -3,9 +3,8 @@
 Clients notice a violation only if the replica that lacks a record is elected, which happens in few runs. This module
 therefore inspects all logs whenever an offset or the metadata changes, and checks that:
 
-1. Each record below any replica's high watermark is in the logs of all ISR members with the same leader epoch, and on
-   at least min.insync.replicas replicas. This must also hold after a new leader has started from a lower high
-   watermark.
+1. Each record below any replica's high watermark is in the logs of all ISR members with the same leader epoch, and on at
+   least min.insync.replicas replicas. This must also hold after a new leader has started from a lower high watermark.
 2. No replica of the main topic deletes records, since none of them is old enough.
 3. A leader waits for every replica in the stored ISR of its epoch, even before it learns of that ISR (KIP-497).
 

@@ -1,9 +1,8 @@
 """Delay or drop inter-broker requests of one type, and inject a short broker fault while one is in flight.
 
 Nearly all inter-broker requests are fetches, so a connection that stalls at a random time almost never holds an
-AlterPartition or WriteTxnMarkers request. Yet most of a broker's safety checks exist for the case that such a request
-is late while something else happens. This fault therefore chooses the request type first, and waits for a request of
-that type.
+AlterPartition or WriteTxnMarkers request. Yet most of a broker's safety checks exist for the case that such a request is
+late while something else happens. This fault therefore chooses the request type first, and waits for a request of that type.
 """
 
 from __future__ import annotations

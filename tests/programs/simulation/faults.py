@@ -335,8 +335,7 @@ class FaultInjector:
     async def _stall_connections(self, victim: int) -> None:
         """Stall some connections in one direction, while others between the same hosts keep working.
 
-        Requests then arrive long after later ones, possibly after their sender has died. `heal_network` does not end
-        this.
+        Requests then arrive long after later ones, possibly after their sender has died. `heal_network` does not end this.
         """
         share, duration_s = self._rng.choice(STALLED_SHARES), self._rng.choice(STALLS_S)
         senders = self._rng.choice((HOSTS, (f"b{victim}",)))

@@ -1,7 +1,7 @@
 """The plan of a simulation run: the clients, faults and settings that a seed selects.
 
-Each fault has its own random seed, so removing one fault does not change the others. runs.py relies on this to shrink a
-failing plan.
+Each fault has its own random seed, so removing one fault does not change the others. runs.py relies on this to
+shrink a failing plan.
 """
 
 from __future__ import annotations

@@ -1,8 +1,7 @@
 """Check that the metadata store survives a power cut whenever it reports a write, a snapshot or an epoch as durable.
 
-The check opens a copy of the disk with the store's own recovery code (crash_images.py). The copy must have every
-transaction up to `Database.durable_zxid`, and none that the store has discarded. A voter must also keep its epochs and
-its membership.
+The check opens a copy of the disk with the store's own recovery code (crash_images.py). The copy must have every transaction
+up to `Database.durable_zxid`, and none that the store has discarded. A voter must also keep its epochs and its membership.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Brokers tolerate malformed, unexpected and deleted znodes at every path that they read.
 
-No broker crashes or fails to start, and unrelated topics keep working. After the znode is repaired, all records
-are available.
+No broker crashes or fails to start, and unrelated topics keep working. After the znode is repaired,
+all records are available.
 """
 
 from __future__ import annotations

@@ -1,7 +1,6 @@
 """The real SASL authenticator of a listener, on in-memory connections and Trio's clock.
 
-An `EchoService` takes the dispatcher's place, so a connection is authenticated exactly if its frames reach that
-service.
+An `EchoService` takes the dispatcher's place, so a connection is authenticated exactly if its frames reach that service.
 """
 
 from __future__ import annotations
@@ -49,8 +48,7 @@ FIRST_FRAME_BYTES = 64 * 1024
 class SaslListener:
     """A SASL listener with the users in `PASSWORDS`, and the parts of a broker that it needs.
 
-    Keyword arguments are broker settings, with underscores for dots. A test may replace `config` and the users
-    later.
+    Keyword arguments are broker settings, with underscores for dots. A test may replace `config` and the users later.
     """
 
     threads: Threads = WorkerThreads()

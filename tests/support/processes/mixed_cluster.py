@@ -21,8 +21,8 @@ def start_zookeeper(work_dir: Path) -> ServerProcess:
 def force_controller(zookeeper: ServerProcess, broker_id: int, pids: Mapping[int, int]) -> None:
     """Make a broker the controller in a single election, by pausing the others. `pids` has all brokers' process IDs.
 
-    After several elections in a row, Kafka brokers initialize concurrently, and the last one fails on a conflict at
-    /feature.
+    After several elections in a row, Kafka brokers initialize concurrently, and the last one fails on
+    a conflict at /feature.
     """
     others = [pid for each, pid in pids.items() if each != broker_id]
     try:

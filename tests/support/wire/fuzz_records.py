@@ -1,7 +1,6 @@
 """Generate the fuzzer's `records` fields, and read them with every parser and converter.
 
-The fields hold batches of every codec and message sets of both old formats. Some have corrupt content with a valid
-checksum.
+The fields hold batches of every codec and message sets of both old formats. Some have corrupt content with a valid checksum.
 """
 
 from __future__ import annotations

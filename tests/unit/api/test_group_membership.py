@@ -167,8 +167,7 @@ async def test_empty_group_id_is_invalid_without_a_coordinator(autojump_clock: M
 async def test_loading_group_accepts_heartbeats_and_defers_join_and_sync(autojump_clock: MockClock) -> None:
     """A heartbeat succeeds, because the member could do nothing about the error.
 
-    SyncGroup tells the member to rejoin, because the Java consumer treats COORDINATOR_LOAD_IN_PROGRESS there as
-    fatal.
+    SyncGroup tells the member to rejoin, because the Java consumer treats COORDINATOR_LOAD_IN_PROGRESS there as fatal.
     """
     async with group_client() as client:
         joined = await client.join_and_sync()

@@ -1,7 +1,6 @@
 """Invalid SASL exchanges fail authentication, close the connection and log no error.
 
-Each entry of `INVALID_ATTEMPTS` is one client's behavior. An error response must contain neither SASL bytes nor a
-secret.
+Each entry of `INVALID_ATTEMPTS` is one client's behavior. An error response must contain neither SASL bytes nor a secret.
 """
 
 from __future__ import annotations

@@ -113,9 +113,7 @@ def test_assignment(kafka: Kafka) -> None:
 @pytest.mark.parametrize("count", [0, 1, 3])
 @case(CreatePartitionsRequest, versions="latest", feature=FEATURE, why=WHY)
 def test_wrong_number_of_assignments(kafka: Kafka, count: int) -> None:
-    """If the number of assignments (even 0) differs from the number of new partitions, INVALID_REPLICA_ASSIGNMENT
-    results.
-    """
+    """Fewer (even 0) or more assignments than new partitions return INVALID_REPLICA_ASSIGNMENT."""
     topic = kafka.topic()
     (row,) = grow(kafka, wanted(topic.name, 3, [[min(kafka.nodes)]] * count))
     assert row.error_code == ErrorCode.INVALID_REPLICA_ASSIGNMENT

@@ -67,9 +67,7 @@ def test_invalid_name(kafka: Kafka, name: str) -> None:
 
 @case(CreateTopicsRequest, versions="latest", feature="create topics", why="Topic.validate")
 def test_invalid_name_and_bad_counts(kafka: Kafka) -> None:
-    """If both the name and the partition count are invalid, KRaft returns INVALID_TOPIC_EXCEPTION and ZooKeeper mode returns
-    INVALID_PARTITIONS.
-    """
+    """An invalid name and partition count return INVALID_TOPIC_EXCEPTION, or in ZooKeeper mode INVALID_PARTITIONS."""
     code = create_one(kafka, "a b", 0, 1).error_code
     assert code in kafka.by_mode(
         zookeeper=ErrorCode.INVALID_PARTITIONS, kraft=ErrorCode.INVALID_TOPIC_EXCEPTION
@@ -316,9 +314,7 @@ def test_assignment_in_the_response(kafka: Kafka) -> None:
 @pytest.mark.parametrize("counts", [(1, -1), (-1, 1), (1, 1)], ids=str)
 @case(CreateTopicsRequest, feature="create topics", why=WHY)
 def test_assignment_and_counts(kafka: Kafka, counts: tuple[int, int]) -> None:
-    """A manual assignment combined with a partition count or replication factor returns INVALID_REQUEST, even if they
-    agree.
-    """
+    """A manual assignment with a partition count or replication factor returns INVALID_REQUEST, even if they agree."""
     row = create_one(kafka, kafka.name("topic"), *counts, assigned=[[min(kafka.nodes)]])
     assert row.error_code == ErrorCode.INVALID_REQUEST
 

@@ -183,9 +183,7 @@ def test_reassign_nothing(kafka: Kafka) -> None:
 
 @case(AlterPartitionReassignmentsRequest, versions="1+", feature=REASSIGN, why="KIP-860")
 def test_replication_factor_stays(kafka: Kafka) -> None:
-    """With allow_replication_factor_change=false, keeping the replication factor succeeds and the response echoes the
-    flag.
-    """
+    """With allow_replication_factor_change=false, keeping the factor succeeds and the response echoes the flag."""
     topic = kafka.topic()
     replicas = list(topic_row(kafka, topic.name).partitions[0].replica_nodes)
     response = reassign(kafka, (topic.name, 0, replicas), allow_replication_factor_change=False)

@@ -89,9 +89,7 @@ def test_partitions_move_step_by_step(kafka: Kafka) -> None:
 
 @case(ConsumerGroupHeartbeatRequest, why="ConsumerGroup.state", **CASE)
 def test_states_of_a_group(kafka: Kafka) -> None:
-    """A group is Reconciling while partitions move, Stable once all members have their targets, and Empty after all
-    leave.
-    """
+    """A group is Reconciling while partitions move, Stable once all have their targets, and Empty after all leave."""
     topic = kafka.topic(partitions=2)
     first = joined(kafka, topic, group=lasting_group(kafka))
     assert described(kafka, first.group).group_state == "Stable"

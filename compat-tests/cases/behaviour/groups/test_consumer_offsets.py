@@ -121,9 +121,7 @@ def test_fetch_of_an_unknown_member(kafka: Kafka) -> None:
 
 @case(ConsumerGroupHeartbeatRequest, why="KIP-848: upgrade", **NEW)
 def test_an_empty_classic_group_is_taken_over(kafka: Kafka) -> None:
-    """An empty classic group becomes a consumer group when a member joins with the consumer protocol. Its offsets are
-    kept.
-    """
+    """An empty classic group becomes a consumer group with its offsets when a member joins with the consumer protocol."""
     topic, group = kafka.topic(), emptied(kafka)
     commit(kafka, group, topic, 7)
     member = Consumer(kafka, group, topic)
@@ -157,9 +155,7 @@ def test_a_new_member_joins_classic_ones(kafka: Kafka) -> None:
 
 @case(ConsumerGroupHeartbeatRequest, why="KIP-848: online upgrade", **MOVES)
 def test_a_classic_member_in_a_consumer_group(kafka: Kafka) -> None:
-    """A classic member can join a consumer group with JoinGroup and SyncGroup, and the partitions are then shared with
-    it.
-    """
+    """A classic member can join a consumer group with JoinGroup and SyncGroup, and then gets a share of the partitions."""
     topic = kafka.topic(partitions=2)
     new = joined(kafka, topic)
     classic = Member(kafka, new.group, protocols={"range": subscription(topic.name)})

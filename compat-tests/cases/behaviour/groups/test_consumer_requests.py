@@ -86,9 +86,7 @@ def test_broker_generates_the_member_id(kafka: Kafka) -> None:
 
 @case(ConsumerGroupHeartbeatRequest, versions="1+", why="KIP-1082", **CASE)
 def test_client_generates_the_member_id(kafka: Kafka) -> None:
-    """From v1, the client generates the member ID. The broker accepts any string and returns INVALID_REQUEST if it is
-    empty.
-    """
+    """From v1, the client generates the member ID. Any string is accepted, but an empty one returns INVALID_REQUEST."""
     group = kafka.group()
     assert Consumer(kafka, group, ANY, id="").join().error_code == INVALID
     response = Consumer(kafka, group, ANY, id="my own").join()
@@ -181,9 +179,7 @@ def test_the_epoch_before_without_a_list(kafka: Kafka) -> None:
     **CASE | {"needs": (*CONSUMER_GROUPS, Setting("group.consumer.max.size", at_most=32))},
 )
 def test_a_full_group(kafka: Kafka) -> None:
-    """A group with group.consumer.max.size members returns GROUP_MAX_SIZE_REACHED to a new member. Its members can
-    rejoin.
-    """
+    """At group.consumer.max.size members, a new one gets GROUP_MAX_SIZE_REACHED, but the others can rejoin."""
     topic, group = kafka.topic(), kafka.group()
     members = [
         Consumer(kafka, group, topic)

@@ -153,9 +153,7 @@ def test_operations_not_requested(kafka: Kafka) -> None:
     DescribeGroupsRequest, versions="3+", feature=FEATURE, why="KIP-430; AclEntry.supportedOperations(GROUP)"
 )
 def test_authorized_operations(kafka: Kafka) -> None:
-    """If requested, authorized_operations has READ, DELETE and DESCRIBE, and in 4.x also DESCRIBE_CONFIGS and
-    ALTER_CONFIGS.
-    """
+    """The authorized_operations are READ, DELETE and DESCRIBE, and in 4.x also DESCRIBE_CONFIGS and ALTER_CONFIGS."""
     (row,) = describe(kafka, lasting_group(kafka), include_authorized_operations=True)
     assert row.authorized_operations in kafka.either(v3=ALL_OF_3_9, v4=ALL_OF_4X)
 

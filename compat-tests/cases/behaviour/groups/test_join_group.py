@@ -255,9 +255,7 @@ def test_all_members_get_the_same_generation(kafka: Kafka) -> None:
     ],
 )
 def test_members_vote_for_the_protocol(kafka: Kafka, offers: tuple[str, ...], chosen: str) -> None:
-    """Each member votes for its first protocol that all members support, and the protocol with the most votes is
-    selected.
-    """
+    """Each member votes for its first protocol that all members support, and the protocol with the most votes wins."""
     group = lasting_group(kafka)
     members: list[Member] = []
     for letters in offers:

@@ -25,9 +25,7 @@ def listed(kafka: Kafka, **filters: Any) -> dict[str, Any]:
 
 @case(ListGroupsRequest, feature=FEATURE, why="GroupMetadataManager.listGroups")
 def test_groups_are_listed(kafka: Kafka) -> None:
-    """Active, empty and offsets-only groups are all listed with their protocol type, which is empty for offsets-only
-    groups.
-    """
+    """Active, empty and offsets-only groups are all listed with their protocol type, which is empty for the last kind."""
     (member,) = stable(kafka, protocol_type="connect", protocols={"default": b""})
     types = {member.group: "connect", emptied(kafka): "consumer", lasting_group(kafka): ""}
     rows = listed(kafka)

@@ -235,9 +235,7 @@ def test_an_unknown_partition(kafka: Kafka) -> None:
 
 @case(OffsetCommitRequest, versions="1+", why="KafkaApis.handleOffsetCommitRequest", **CASE)
 def test_an_unknown_topic_before_the_member(kafka: Kafka, version: int) -> None:
-    """Partitions are validated before the member: an unknown one returns UNKNOWN_TOPIC_OR_PARTITION, not
-    UNKNOWN_MEMBER_ID.
-    """
+    """An unknown partition returns UNKNOWN_TOPIC_OR_PARTITION, even for a member that would get UNKNOWN_MEMBER_ID."""
     (member,) = stable(kafka)
     topic = kafka.topic()
     request = topics_request(member.group, (topic, [(0, 1), (5, 1)]))

@@ -84,9 +84,7 @@ def test_new_member_in_a_stable_group(kafka: Kafka) -> None:
 
 @case(JoinGroupRequest, feature=FEATURE, why="GroupMetadataManager.classicGroupJoinNewDynamicMember")
 def test_new_member_before_the_sync(kafka: Kafka) -> None:
-    """In CompletingRebalance, a new member starts a new rebalance, and the leader's SyncGroup returns
-    REBALANCE_IN_PROGRESS.
-    """
+    """In CompletingRebalance, a new member starts a rebalance, and the leader's SyncGroup gets REBALANCE_IN_PROGRESS."""
     (first,) = joined(kafka)
     second = Member(kafka, first.group)
     second.send_join()

@@ -159,9 +159,7 @@ def test_records_of_others(kafka: Kafka) -> None:
     "rows", [[(0, 0, 9)], [(0, 0, -1)], [(2, 0, ACCEPT)]], ids=["type", "negative", "order"]
 )
 def test_invalid_acknowledgements(kafka: Kafka, rows: list[tuple[int, int, int]]) -> None:
-    """An unknown acknowledgement type, or a last offset below the first offset, returns INVALID_REQUEST for the
-    partition.
-    """
+    """An unknown acknowledgement type, or a last offset below the first, returns INVALID_REQUEST for the partition."""
     topic = filled(kafka)
     member = sharing(kafka, topic)
     member.take(topic)

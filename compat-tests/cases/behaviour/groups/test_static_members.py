@@ -144,9 +144,7 @@ def test_a_restart_that_changes_the_protocol(kafka: Kafka) -> None:
 
 @case(JoinGroupRequest, versions="5+", feature=FEATURE, why="updateStaticMemberThenRebalanceOrCompleteJoin")
 def test_a_restart_before_the_sync(kafka: Kafka) -> None:
-    """A static member that restarts in CompletingRebalance triggers a rebalance, because the leader has its old member
-    ID.
-    """
+    """A static member that restarts in CompletingRebalance triggers a rebalance, since the leader has its old ID."""
     (leader,) = joined(kafka)
     follower = Member(kafka, leader.group, instance=kafka.name("instance"))
     follower.send_join()

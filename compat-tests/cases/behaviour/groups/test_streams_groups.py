@@ -136,9 +136,7 @@ def test_incomplete_first_heartbeat(kafka: Kafka, wrong: dict[str, Any]) -> None
     ids=["no sources", "nobody writes"],
 )
 def test_invalid_topology(kafka: Kafka, parts: dict[str, Any]) -> None:
-    """A subtopology without source topics, or a repartition topic that nothing writes to, returns
-    STREAMS_INVALID_TOPOLOGY.
-    """
+    """A subtopology without sources, or a repartition topic without a writer, returns STREAMS_INVALID_TOPOLOGY."""
     member = StreamsMember(kafka, kafka.group(), topology("sub", known_topic(kafka), **parts))
     assert member.join().error_code == ErrorCode.STREAMS_INVALID_TOPOLOGY
 
@@ -301,9 +299,7 @@ def test_streams_groups_are_deleted(kafka: Kafka) -> None:
 
 @case(OffsetCommitRequest, versions="9+", why="StreamsGroup.validateOffsetCommit", **CASE)
 def test_members_commit(kafka: Kafka) -> None:
-    """A streams group member commits with its ID and epoch. A higher epoch returns STALE_MEMBER_EPOCH, and a non-member
-    gets UNKNOWN_MEMBER_ID.
-    """
+    """A streams member can commit. A higher epoch gets STALE_MEMBER_EPOCH, and a non-member UNKNOWN_MEMBER_ID."""
     member, topic = running(kafka), kafka.topic()
     ids = {"member_id": member.id, "generation_id_or_member_epoch": member.epoch}
     assert commit(kafka, member.group, topic, 4, **ids) == 0

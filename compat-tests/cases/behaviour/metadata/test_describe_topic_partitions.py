@@ -41,9 +41,7 @@ def pair(kafka: Kafka) -> tuple[Topic, Topic]:
 
 @case(DescribeTopicPartitionsRequest, feature=FEATURE, why=WHY)
 def test_the_whole_topic(kafka: Kafka) -> None:
-    """A new topic is described with its ID and each partition's leader, replicas and ISR, and no eligible leader
-    replicas.
-    """
+    """A new topic has its ID and each partition's leader, replicas and ISR, but no eligible leader replicas."""
     topic = kafka.topic(2)
     (row,) = described(kafka, topic.name).topics
     assert (row.error_code, row.name, bytes(row.topic_id)) == (0, topic.name, topic.id)

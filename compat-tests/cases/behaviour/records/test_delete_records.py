@@ -68,9 +68,7 @@ def test_exactly_the_high_watermark(kafka: Kafka) -> None:
 @pytest.mark.parametrize("offset", [6, 2**63 - 1, -2])
 @case(DeleteRecordsRequest, feature=FEATURE, why=WHY, also=ALSO)
 def test_out_of_range(kafka: Kafka, offset: int) -> None:
-    """An offset above the high watermark or below -1 returns OFFSET_OUT_OF_RANGE and low watermark -1, and deletes
-    nothing.
-    """
+    """An offset above the high watermark or below -1 deletes nothing: OFFSET_OUT_OF_RANGE, with low watermark -1."""
     topic = filled(kafka)
     assert deleted(kafka, topic, offset) == (ErrorCode.OFFSET_OUT_OF_RANGE, -1)
     assert kafka.offset(topic, EARLIEST) == 0

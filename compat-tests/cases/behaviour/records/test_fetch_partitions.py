@@ -112,9 +112,7 @@ def test_log_start_offset(kafka: Kafka) -> None:
 
 @rows(versions="4+", why="UnifiedLog.read returns entire batches", also=WRITES)
 def test_the_log_start_in_the_middle_of_a_batch(kafka: Kafka) -> None:
-    """If the log start offset is inside a batch, Fetch returns the entire batch, and the client skips the earlier
-    records.
-    """
+    """If the log start offset is inside a batch, Fetch returns all of it, and the client skips the earlier records."""
     topic = topic_with(kafka, b"a", b"b", b"c")
     kafka.request(deletion_of((topic, 0, 2)))
     assert [record.offset for record in records_in(kafka.fetch(topic, 2).records)] == [0, 1, 2]
@@ -154,9 +152,7 @@ def test_zstd_batches(kafka: Kafka) -> None:
 
 @case(FetchRequest, versions="4-9", feature="compression", why="KIP-110; KafkaApis.handleFetchRequest")
 def test_a_zstd_topic_before_v10(kafka: Kafka) -> None:
-    """Before v10, a topic with compression.type=zstd returns UNSUPPORTED_COMPRESSION_TYPE in Kafka 3.9 and no error in
-    4.x.
-    """
+    """Before v10, a topic with compression.type=zstd returns UNSUPPORTED_COMPRESSION_TYPE in Kafka 3.9, but not in 4.x."""
     row = kafka.fetch(kafka.topic(compression_type="zstd"))
     assert row.error_code in kafka.either(v3=ErrorCode.UNSUPPORTED_COMPRESSION_TYPE, v4=0)
 

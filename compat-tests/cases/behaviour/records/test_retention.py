@@ -55,9 +55,7 @@ def test_deleted_offset_is_out_of_range(kafka: Kafka) -> None:
 
 @case(ListOffsetsRequest, versions="latest", feature=FEATURE, why=WHY, also=(ProduceRequest,), needs=NEEDS)
 def test_by_time(kafka: Kafka) -> None:
-    """Records older than retention.ms are deleted even from the active segment, and new records continue at the next
-    offset.
-    """
+    """Records older than retention.ms are deleted even from the active segment, and new ones get the next offset."""
     topic = kafka.topic(retention_ms=DAY)
     kafka.produce(topic, b"old", b"old too", timestamp_ms=now_ms() - 2 * DAY)
     eventually(lambda: kafka.offset(topic, EARLIEST) == 2)

@@ -48,9 +48,7 @@ deleting = partial(case, DeleteAclsRequest, feature=FEATURE, needs=NEEDS)
 
 
 class Family:
-    """Three ACLs of one principal: allow READ on a topic, allow WRITE on its name as a prefix, deny READ on a longer
-    name.
-    """
+    """Three ACLs of one principal: allow READ on a topic, allow WRITE on that prefix, deny READ on a longer name."""
 
     def __init__(self, kafka: Kafka) -> None:
         self.kafka = kafka

@@ -125,9 +125,7 @@ def with_token(kafka: Kafka, made: Any) -> Kafka:
 
 @case(CreateDelegationTokenRequest, feature=FEATURE, why=WHY, needs=NEEDS, also=ALL)
 def test_create(kafka: Kafka, alice: Kafka) -> None:
-    """A new token is owned by the requester, has an ID and an HMAC, and uses the broker's expiry time and maximum
-    lifetime.
-    """
+    """A new token belongs to the requester, and has an ID, an HMAC, and the broker's expiry time and maximum lifetime."""
     made = create(alice)
     assert (made.error_code, made.principal_type, made.principal_name) == (0, *ALICE)
     limit, period = (

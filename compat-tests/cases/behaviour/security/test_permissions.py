@@ -262,9 +262,7 @@ def test_create_by_prefix(kafka: Kafka, alice: Kafka) -> None:
 
 @case(CreateTopicsRequest, versions="5+", feature=FEATURE, why="KIP-525", also=APIS, needs=NEEDS)
 def test_created_but_not_described(kafka: Kafka, alice: Kafka) -> None:
-    """Without DESCRIBE_CONFIGS, the topic is created, but the response has topic_config_error_code and no counts or
-    configs.
-    """
+    """Without DESCRIBE_CONFIGS, the topic is created, but its result has topic_config_error_code, and no details."""
     name = kafka.name("topic")
     with with_acls(kafka, acl(ME, CREATE, TOPICS, name)):
         topics = [CreatableTopic(name=name, num_partitions=2, replication_factor=1)]

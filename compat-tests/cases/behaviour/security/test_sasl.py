@@ -84,9 +84,7 @@ def test_mechanisms(open_unauthenticated: Any, mechanism: str) -> None:
 @pytest.mark.parametrize("mechanism", ["NOPE", "plain", "", "GSSAPI", "OAUTHBEARER"])
 @case(SaslHandshakeRequest, feature="SASL", why=WHY, needs=ALICE)
 def test_unsupported_mechanism(open_unauthenticated: Any, version: int, mechanism: str) -> None:
-    """A mechanism that is not enabled returns UNSUPPORTED_SASL_MECHANISM with the enabled ones, and the connection is
-    closed.
-    """
+    """A disabled mechanism returns UNSUPPORTED_SASL_MECHANISM with the enabled ones, and the connection is closed."""
     connection = open_unauthenticated()
     response = handshake(connection, mechanism, version)
     assert response.error_code == ErrorCode.UNSUPPORTED_SASL_MECHANISM
@@ -214,9 +212,7 @@ def test_authenticate_again(kafka: Kafka, open_unauthenticated: Any, version: in
     also=BOTH,
 )
 def test_handshake_again(kafka: Kafka, open_unauthenticated: Any, version: int) -> None:
-    """With connections.max.reauth.ms=0, SaslHandshake after authentication returns ILLEGAL_SASL_STATE. The session
-    stays valid.
-    """
+    """With connections.max.reauth.ms=0, a second SaslHandshake returns ILLEGAL_SASL_STATE. The session stays valid."""
     connection = authenticated(kafka, open_unauthenticated())
     assert handshake(connection, version=version).error_code == ErrorCode.ILLEGAL_SASL_STATE
     assert is_authenticated(connection)

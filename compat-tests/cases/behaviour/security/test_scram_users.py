@@ -156,9 +156,7 @@ def test_twice_in_a_request(kafka: Kafka, first: Any, second: Any) -> None:
     differs="two-scram-mechanisms",
 )
 def test_two_mechanisms_in_a_request(kafka: Kafka) -> None:
-    """Upserting two mechanisms for one user either stores both, as in ZooKeeper mode, or returns DUPLICATE_RESOURCE and
-    stores neither.
-    """
+    """Upserting two mechanisms for one user stores both, as in ZooKeeper mode, or neither with DUPLICATE_RESOURCE."""
     user = kafka.name("user")
     codes = alter(kafka, upsertion(user, SHA_256), upsertion(user, SHA_512))
     if codes == {user: 0}:

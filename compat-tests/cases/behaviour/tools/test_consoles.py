@@ -79,9 +79,7 @@ def test_the_version_of_the_broker(kafka: Kafka) -> None:
     "tool", [KAFBAT_UI, AKHQ, REDPANDA_CONSOLE], ids=["kafbat-UI", "AKHQ", "Redpanda-Console"]
 )
 def test_whether_there_is_access_control(kafka: Kafka, tool: Tool) -> None:
-    """DescribeAcls with a match-all filter succeeds if an authorizer is configured and returns SECURITY_DISABLED
-    otherwise.
-    """
+    """DescribeAcls with a match-all filter succeeds with an authorizer, and returns SECURITY_DISABLED without one."""
     expected = (
         ErrorCode.NONE if kafka.broker_info.setting("authorizer.class.name") else ErrorCode.SECURITY_DISABLED
     )

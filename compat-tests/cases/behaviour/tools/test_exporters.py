@@ -121,9 +121,7 @@ def end(kafka: Kafka, topic: Topic, timestamp: int = LATEST) -> int:
     also=(OffsetCommitRequest,),
 )
 def test_commits_in_the_offsets_topic(kafka: Kafka) -> None:
-    """Each commit is readable from __consumer_offsets, with group, topic and partition in the key and offset in the
-    value.
-    """
+    """Each commit is in __consumer_offsets, with group, topic and partition in the key and offset in the value."""
     value = stored_commit(kafka, kafka.topic(), 7)
     assert int.from_bytes(value[:2], "big") in KNOWN_VALUES
     assert read(OffsetCommitValue, value).offset == 7

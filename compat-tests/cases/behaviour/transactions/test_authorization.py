@@ -86,9 +86,7 @@ def test_another_id_is_allowed(kafka: Kafka) -> None:
 
 @case(AddPartitionsToTxnRequest, versions="0-3", feature="transactions", why=WHY, also=ALSO, needs=NEEDS)
 def test_no_partitions(kafka: Kafka) -> None:
-    """An unauthorized AddPartitionsToTxn returns TRANSACTIONAL_ID_AUTHORIZATION_FAILED for each partition, even unknown
-    ones.
-    """
+    """An unauthorized AddPartitionsToTxn returns TRANSACTIONAL_ID_AUTHORIZATION_FAILED even for unknown partitions."""
     producer, absent = transactional(kafka), kafka.name("absent")
     with denied(kafka, producer.transactional_id or "") as alice:
         request = producer.adding({absent: [0, 1]})
@@ -143,9 +141,7 @@ def test_plain_records_need_no_transactional_id(kafka: Kafka) -> None:
 
 @case(DescribeTransactionsRequest, feature="transactions", why=f"KIP-664; {WHY}", also=ALSO, needs=NEEDS)
 def test_no_description(kafka: Kafka) -> None:
-    """An unauthorized DescribeTransactions returns only TRANSACTIONAL_ID_AUTHORIZATION_FAILED, whether or not the ID
-    exists.
-    """
+    """An unauthorized DescribeTransactions returns only TRANSACTIONAL_ID_AUTHORIZATION_FAILED, even if the ID exists."""
     producer = transactional(kafka)
     for key in (producer.transactional_id or "", kafka.transactional_id()):
         with denied(kafka, key) as alice:

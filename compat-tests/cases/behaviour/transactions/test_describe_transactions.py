@@ -52,9 +52,7 @@ def test_a_transactional_id(kafka: Kafka, state: str) -> None:
 
 @case(DescribeTransactionsRequest, feature="transactions", why=DESCRIBE, also=ALSO)
 def test_the_start_of_a_transaction(kafka: Kafka) -> None:
-    """The start time is -1 before the first transaction. It is set when the first partition is added and kept after
-    commit.
-    """
+    """The start time is -1 before the first transaction. Adding the first partition sets it, and a commit keeps it."""
     producer, topic = transactional(kafka), kafka.topic()
     assert producer.described().transaction_start_time_ms == -1
     before = now_ms()
@@ -86,9 +84,7 @@ def test_an_empty_transactional_id(kafka: Kafka) -> None:
 
 @case(DescribeTransactionsRequest, feature="transactions", why=DESCRIBE, also=ALSO)
 def test_several_transactional_ids(kafka: Kafka) -> None:
-    """Each transactional ID gets a result in request order, including duplicates. An empty request gets an empty
-    response.
-    """
+    """Each transactional ID gets a result in request order, including duplicates. An empty request gets none."""
     one, absent = in_state(kafka, "Empty").transactional_id, kafka.transactional_id()
     response = kafka.request(DescribeTransactionsRequest(transactional_ids=[absent, one, one]))
     assert [(row.transactional_id, row.error_code) for row in response.transaction_states] == [
@@ -126,9 +122,7 @@ def test_filtered_by_state(kafka: Kafka) -> None:
 @case(ListTransactionsRequest, feature="transactions", why=LIST, also=ALSO)
 @pytest.mark.parametrize("name", ["ongoing", "Nonsense", ""])
 def test_unknown_states(kafka: Kafka, name: str) -> None:
-    """An unknown state (names are case-sensitive) matches nothing and is returned in unknown_state_filters, with no
-    error.
-    """
+    """An unknown state (names are case-sensitive) matches nothing and is listed in unknown_state_filters, with no error."""
     producer = in_state(kafka, "Empty")
     response = kafka.request(ListTransactionsRequest(producer_id_filters=[producer.id], state_filters=[name]))
     assert (response.error_code, list(response.unknown_state_filters), list(response.transaction_states)) == (

@@ -143,9 +143,7 @@ def test_a_commit_without_a_transaction(kafka: Kafka) -> None:
 @case(EndTxnRequest, versions="5+", feature="transactions v2", why=V2, also=TRANSACTION_APIS)
 @ends
 def test_a_second_end_in_the_new_epoch(kafka: Kafka, committed: bool) -> None:
-    """From v5, with the bumped epoch and no new transaction, a commit returns INVALID_TXN_STATE and an abort bumps it
-    again.
-    """
+    """From v5, with the bumped epoch and no new transaction, a commit gets INVALID_TXN_STATE. An abort bumps it."""
     topic, producer = kafka.topic(), transactional(kafka)
     producer.write(topic, b"a")
     producer.commit()

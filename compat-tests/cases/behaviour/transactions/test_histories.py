@@ -31,9 +31,7 @@ BUSY = ErrorCode.CONCURRENT_TRANSACTIONS
 
 @case(AddPartitionsToTxnRequest, versions="0-3", feature="transactions", why=MARKERS, also=TRANSACTION_APIS)
 def test_the_next_transaction_at_once(kafka: Kafka) -> None:
-    """Directly after EndTxn, AddPartitionsToTxn succeeds or returns CONCURRENT_TRANSACTIONS until the markers are
-    written.
-    """
+    """After EndTxn, AddPartitionsToTxn succeeds or returns CONCURRENT_TRANSACTIONS until the markers are written."""
     topic, producer = kafka.topic(), transactional(kafka)
     for number in range(4):
         codes: set[int] = set()
@@ -53,9 +51,7 @@ def test_the_next_transaction_at_once(kafka: Kafka) -> None:
 @case(InitProducerIdRequest, versions="0-5", feature="transactions", why=MARKERS, also=TRANSACTION_APIS)
 @pytest.mark.parametrize("committed", [True, False])
 def test_a_new_start_at_once(kafka: Kafka, committed: bool) -> None:
-    """Directly after EndTxn, InitProducerId succeeds or briefly returns CONCURRENT_TRANSACTIONS. The outcome is
-    unchanged.
-    """
+    """After EndTxn, InitProducerId succeeds or briefly returns CONCURRENT_TRANSACTIONS. The outcome is unchanged."""
     topic, producer = kafka.topic(), transactional(kafka)
     producer.write(topic, b"a")
     assert producer.end(committed).error_code == 0
@@ -131,9 +127,7 @@ def test_deleted_beginnings_of_aborted_transactions(kafka: Kafka) -> None:
 
 @case(ProduceRequest, versions="3+", feature="transactions", why="KIP-98", also=TRANSACTION_APIS)
 def test_interleaved_batch_types_and_codecs(kafka: Kafka) -> None:
-    """With interleaved transactional and non-transactional batches in several codecs, read_committed omits only the
-    aborted records.
-    """
+    """Among transactional and other batches in several codecs, read_committed omits only the aborted records."""
     topic, good, bad = kafka.topic(), transactional(kafka), transactional(kafka)
     kafka.produce(topic, b"1")
     bad.write(topic, b"x", codec=Codec.LZ4)

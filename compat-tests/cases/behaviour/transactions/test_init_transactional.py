@@ -279,9 +279,7 @@ def test_an_epoch_that_does_not_exist_yet(kafka: Kafka, version: int) -> None:
     also=SERVED,
 )
 def test_the_id_of_another_producer(kafka: Kafka, version: int) -> None:
-    """A producer ID that does not belong to the transactional ID returns PRODUCER_FENCED, or INVALID_PRODUCER_EPOCH in
-    v3.
-    """
+    """A producer ID that is not the transactional ID's returns PRODUCER_FENCED, or INVALID_PRODUCER_EPOCH in v3."""
     key = kafka.transactional_id()
     first = init(kafka, key)
     assert init(kafka, key, first.producer_id + 1_000_000, 0).error_code == fenced(version, 4)

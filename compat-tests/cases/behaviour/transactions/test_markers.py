@@ -115,9 +115,7 @@ def test_an_older_producer_epoch(kafka: Kafka) -> None:
     differs="invalid-marker-producer-id",
 )
 def test_marker_without_producer_id_or_epoch(kafka: Kafka, producer_id: int, producer_epoch: int) -> None:
-    """A marker with producer ID -1 or epoch -1 returns INVALID_REQUEST or, as in Kafka, UNKNOWN_SERVER_ERROR, and is
-    not appended.
-    """
+    """A marker with producer ID or epoch -1 is rejected with INVALID_REQUEST or, as in Kafka, UNKNOWN_SERVER_ERROR."""
     topic, nobody = kafka.topic(), Producer(kafka, producer_id, producer_epoch)
     (codes,) = write(kafka, topic, marker(nobody, {topic.name: [0]}))
     assert codes[topic.name, 0] in (ErrorCode.UNKNOWN_SERVER_ERROR, ErrorCode.INVALID_REQUEST)
@@ -194,9 +192,7 @@ def test_the_same_epoch_in_old_transactions(kafka: Kafka, transaction_version: i
 
 @case(WriteTxnMarkersRequest, versions="2", feature="transactions v2", why="KIP-1228", also=TRANSACTION_APIS)
 def test_the_same_epoch_in_new_transactions(kafka: Kafka) -> None:
-    """With transaction version 2, a marker must bump the producer epoch. The current epoch returns
-    INVALID_PRODUCER_EPOCH.
-    """
+    """With transaction version 2, a marker must bump the epoch. The current one returns INVALID_PRODUCER_EPOCH."""
     topic, producer = kafka.topic(), transactional(kafka)
     producer.write(topic, b"a")
     each = marker(producer, {topic.name: [0]}, transaction_version=2)

@@ -34,9 +34,7 @@ def test_no_id_is_given_twice(kafka: Kafka) -> None:
     why="RPCProducerIdManager: blocks of 1000",
 )
 def test_ids_stay_unique_across_blocks(kafka: Kafka) -> None:
-    """Producer IDs stay unique beyond a block of 1,000. While it allocates the next block, the broker can return
-    COORDINATOR_LOAD_IN_PROGRESS.
-    """
+    """Producer IDs stay unique beyond a block of 1,000. COORDINATOR_LOAD_IN_PROGRESS may come between the blocks."""
     connection = kafka.connection()
     ids: set[int] = set()
     for _ in range(60):

@@ -201,9 +201,7 @@ def test_the_list_is_in_the_order_of_the_markers(kafka: Kafka) -> None:
     FetchRequest, versions="4+", feature="transactions", why=ABORTED, also=TRANSACTION_APIS, guards_data=True
 )
 def test_interleaved_transactions(kafka: Kafka) -> None:
-    """If a committed and an aborted transaction interleave, a read_committed consumer reads exactly the committed
-    records.
-    """
+    """If a committed and an aborted transaction interleave, a read_committed consumer gets only the committed one."""
     topic, good, bad = kafka.topic(), transactional(kafka), transactional(kafka)
     good.write(topic, b"1")
     bad.write(topic, b"x")
@@ -233,9 +231,7 @@ def test_the_list_is_of_the_range_that_is_read(kafka: Kafka) -> None:
 @case(FetchRequest, versions="4+", feature="transactions", why=MARKERS, also=TRANSACTION_APIS)
 @ends
 def test_the_marker(kafka: Kafka, committed: bool) -> None:
-    """A marker is a control batch with one record, whose key has type 0 (abort) or 1 (commit) and whose value has the
-    coordinator epoch.
-    """
+    """A marker is one control record, with type 0 (abort) or 1 (commit) in its key and the coordinator epoch as value."""
     topic, producer = kafka.topic(), transactional(kafka)
     producer.write(topic, b"a")
     (producer.commit if committed else producer.abort)()

@@ -370,8 +370,9 @@ class ClassicGroup(Group):
         )
 
     def select_protocol(self) -> str:
-        """Select the protocol by vote. Each member votes for its first choice that all support, and earlier votes win
-        ties.
+        """Select the protocol by vote.
+
+        Each member votes for its first choice that all support, and earlier votes win ties.
         """
         count = len(self.members)
         votes: dict[str, int] = {}

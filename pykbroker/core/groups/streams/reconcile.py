@@ -4,9 +4,8 @@
     UNREVOKED    The member stays in its epoch until it reports that it no longer owns them.
     UNRELEASED   The member is in the new epoch, and receives the rest once the other members have revoked it.
 
-An active task has one owner at a time. A process has a task in at most one role, because two of its threads must not
-open the same state store. A standby or warm-up task that is to become active keeps its role until the active task is
-free.
+An active task has one owner at a time. A process has a task in at most one role, because two of its threads must not open
+the same state store. A standby or warm-up task that is to become active keeps its role until the active task is free.
 """
 
 from __future__ import annotations

@@ -107,8 +107,7 @@ class ConfiguredTopology(NamedTuple):
     """A topology resolved against the existing topics.
 
     Attributes:
-        tasks: The task count of each subtopology. It is empty if a source topic is missing or a partition count is
-            wrong.
+        tasks: The task count of each subtopology. It is empty if a source topic is missing or a partition count is wrong.
         stateful: The subtopologies that have changelog topics.
         partitions: The partition count of each internal topic.
         missing: The internal topics to create.

@@ -193,11 +193,9 @@ def json_text(value: Any) -> str:
 
 
 def parse_timestamp(value: Any, is_in_ms: bool) -> Any:
-    """Convert a timestamp to milliseconds. Text without a time zone is in UTC, and raises ValueError if it is not a
-    time.
+    """Convert a timestamp to milliseconds. Text without a time zone is in UTC, and raises ValueError if it is not a time.
 
-    `is_in_ms` means that a Kafka client wrote it, so the unit is not guessed. Values of other types are returned
-    unchanged.
+    `is_in_ms` means that a Kafka client wrote it, so the unit is not guessed. Values of other types are returned unchanged.
     """
     if value is None:
         return NO_TIMESTAMP

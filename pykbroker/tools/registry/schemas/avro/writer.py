@@ -1,8 +1,8 @@
 """Produce the canonical and the normalized JSON of an Avro schema.
 
-The canonical form is that of Java's `Schema.toString`: every attribute in a fixed order, and each named type declared where
-it first appears. The normalized form (`normalize=true`) also sorts properties and aliases, and converts each default to its
-field's type.
+The canonical form is that of Java's `Schema.toString`: every attribute in a fixed order, and each named type declared
+where it first appears. The normalized form (`normalize=true`) also sorts properties and aliases, and converts each
+default to its field's type.
 """
 
 from __future__ import annotations

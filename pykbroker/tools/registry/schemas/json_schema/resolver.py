@@ -1,7 +1,7 @@
 """Resolve `$ref` within a JSON Schema and the schemas that it was registered with. Nothing is ever fetched.
 
-Resolution is as tolerant as in Confluent's registry: a pointer need not be percent-encoded, and `#/$defs/X` also finds
-`#/definitions/X`.
+Resolution is as tolerant as in Confluent's registry: a pointer need not be percent-encoded, and
+`#/$defs/X` also finds `#/definitions/X`.
 """
 
 from __future__ import annotations

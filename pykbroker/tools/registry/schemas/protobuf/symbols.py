@@ -1,7 +1,7 @@
 """Resolve the names of types and extensions.
 
-As in Confluent (`Context.resolve`), a file sees every type of its references and of the well-known files, whether or not it
-imports them.
+As in Confluent (`Context.resolve`), a file sees every type of its references and of the well-known files, whether or
+not it imports them.
 """
 
 from __future__ import annotations

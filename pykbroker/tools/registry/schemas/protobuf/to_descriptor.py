@@ -1,7 +1,7 @@
 """Compile a syntax tree into a `FileDescriptorProto`, for `format=serialized` and for decoding records.
 
-The result is what `protoc` produces, custom options included, with these differences, which Confluent's
-`ProtobufSchema.toDynamicSchema` shares:
+The result is what `protoc` produces, custom options included, with these differences,
+which Confluent's `ProtobufSchema.toDynamicSchema` shares:
 
 - The entry messages of `map<K, V>` fields come after the declared nested messages, so they do not shift message indexes.
 - An import that is not available, and an option that cannot be resolved, are left out.
