@@ -17,11 +17,9 @@ from pykbroker.core.controller.duplicate_names import distinct
 from pykbroker.errors import ApiError
 from wire.errors import ErrorCode
 
-T = TypeVar("T")
 Topic = TypeVar("Topic")  # a topic entry of the request
 RequestPartition = TypeVar("RequestPartition")  # a partition entry of the request
 Row = TypeVar("Row")  # a partition entry of the response
-Response = TypeVar("Response")
 
 PARTITION_ERRORS = (ApiError, OSError)
 LEADER_ERRORS = (ErrorCode.NOT_LEADER_OR_FOLLOWER, ErrorCode.FENCED_LEADER_EPOCH)

@@ -10,7 +10,6 @@ the topology description (KIP-1331).
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from typing import TYPE_CHECKING
 
 from pykbroker.api.context import Context
 from pykbroker.api.eager import eager
@@ -42,9 +41,6 @@ from pykbroker.core.groups.streams.topology import InternalTopic, StatusCode, To
 from pykbroker.errors import ApiError, shorten
 from wire.errors import ErrorCode
 from wire.messages import streams_group_heartbeat as wire
-
-if TYPE_CHECKING:
-    pass
 
 MAX_INLINE_ENTRIES = 500  # A response with more tasks and endpoints is built in a worker thread.
 MAX_V0_LAG = 2**31 - 1
