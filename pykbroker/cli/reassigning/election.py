@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from pykbroker.base.machine.clock import SystemClock
 from pykbroker.base.text.words import pluralize
 from pykbroker.cli.common.progress import Progress
-from pykbroker.cli.reassigning.delays import Delays, format_partitions
+from pykbroker.cli.reassigning.delays import Delays
 from pykbroker.cli.reassigning.snapshot import read_partitions
 from pykbroker.tools.client import TopicPartition, reassignment_requests
 from pykbroker.tools.client.cluster import RESTART_TIMEOUT_MS, Cluster
@@ -20,11 +20,14 @@ class PreferredElection:
 
     It waits for a preferred leader that is down. One that runs gets `RESTART_TIMEOUT_MS` to catch up, because a
     replica that stays out of sync must not block a reassignment that is otherwise complete.
+
+    Attributes:
+        pending: The partitions that do not have their preferred leader yet.
     """
 
     def __init__(self, cluster: Cluster, partitions: Iterable[TopicPartition], line: Progress) -> None:
         self._cluster = cluster
-        self._pending = list(partitions)
+        self.pending = list(partitions)
         self._line = line
         self._delays = Delays(line.notice)
         self._clock = SystemClock()
@@ -32,12 +35,12 @@ class PreferredElection:
 
     def step(self) -> bool:
         """Elect those that are in sync, and return whether the election is over."""
-        states = read_partitions(self._cluster, {topic for topic, _ in self._pending})
+        states = read_partitions(self._cluster, {topic for topic, _ in self.pending})
         now_ms = self._clock.monotonic_ms()
         causes = {}
         electable = []
         is_waiting_for_broker = False
-        for partition in self._pending:
+        for partition in self.pending:
             state = states.get(partition)
             if state is None or state.leader == state.replicas[0]:
                 continue
@@ -52,14 +55,10 @@ class PreferredElection:
                 electable.append(partition)
         self._delays.update(causes, now_ms)
 
-        if is_waiting_for_broker or len(causes) < len(self._pending):
+        if is_waiting_for_broker or len(causes) < len(self.pending):
             self._deadline_ms = now_ms + RESTART_TIMEOUT_MS
-        self._pending = list(causes)
-        if self._pending and now_ms >= self._deadline_ms:
-            self._line.notice(
-                f"The preferred leaders of {format_partitions(self._pending)} could not be elected."
-                " Run `pykbroker kafka-leader-election` when they are in sync."
-            )
+        self.pending = list(causes)
+        if self.pending and now_ms >= self._deadline_ms:
             return True
 
         for first in range(0, len(electable), BATCH_SIZE):
@@ -69,4 +68,4 @@ class PreferredElection:
             reassignment_requests.elect_preferred_leaders(
                 self._cluster, electable[first : first + BATCH_SIZE]
             )
-        return not self._pending
+        return not self.pending

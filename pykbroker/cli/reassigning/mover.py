@@ -92,19 +92,31 @@ class Mover:
         self._surprised_ms: dict[TopicPartition, int] = {}
         self._monitor = CopyMonitor(plan, states, disks, self._clock.monotonic_ms())
 
-    def run(self) -> None:
-        """Return when all partitions have their target replicas and, if possible, their preferred leaders."""
+    def run(self) -> list[str]:
+        """Wait until all partitions have their target replicas. Return what else is not done, for `require_done`."""
         with self._reporting():
             if self._rate is None:
                 self._repeat(self._remove_throttle)
             self._repeat(self._move_step)
             self._repeat(self._remove_throttle)
-            try:
-                self._repeat(PreferredElection(self._cluster, self._plan, self._line).step)
-            except CommandError as error:
-                self._line.notice(
-                    f"The moves are complete, but the preferred leaders were not elected: {error}"
-                )
+            undone = [
+                f"broker {broker} is down and keeps its throttle rate; run the command again when it is back"
+                for broker in self._throttle.still_limited
+            ]
+            if failure := self._elect_leaders():
+                undone.append(f"{failure}; `pykbroker kafka-leader-election` repeats the election")
+        return undone
+
+    def _elect_leaders(self) -> str | None:
+        """Elect the preferred leaders. Return the reason if some of them do not lead."""
+        election = PreferredElection(self._cluster, self._plan, self._line)
+        try:
+            self._repeat(election.step)
+        except CommandError as error:
+            return f"the preferred leaders were not elected ({error})"
+        if election.pending:
+            return f"the preferred leaders of {format_partitions(election.pending)} could not be elected"
+        return None
 
     def start(self) -> None:
         """Return when all moves have started."""
@@ -292,6 +304,12 @@ class Mover:
 
 class ChangedByOthers(CommandError):
     """A partition no longer has the replicas that the plan expects."""
+
+
+def require_done(undone: Sequence[str]) -> None:
+    """Raise CommandError if `Mover.run` has left anything undone."""
+    if undone:
+        raise CommandError(f"the moves are complete, but {', and '.join(undone)}")
 
 
 def unfinished_moves(snapshot: Snapshot, plan: Assignment) -> Assignment:

@@ -11,7 +11,7 @@ from pykbroker.cli.common.options import argument, flag, option
 from pykbroker.cli.common.tables import print_line, print_lines, print_rows
 from pykbroker.cli.reassigning import apache_kafka, plans
 from pykbroker.cli.reassigning.delays import format_partitions
-from pykbroker.cli.reassigning.mover import Mover, unfinished_moves
+from pykbroker.cli.reassigning.mover import Mover, require_done, unfinished_moves
 from pykbroker.cli.reassigning.preview import (
     print_moves,
     print_preview,
@@ -75,11 +75,13 @@ def balance(
     snapshot, disks = read_whole_cluster(cluster)
     plan = plans.plan_balance(snapshot, disks)
     has_moves = show_plan(cluster, snapshot, disks, plan, throttle, output)
+    undone = []
     if execute:
-        Mover(cluster, snapshot, disks, plan, throttle).run()
+        undone = Mover(cluster, snapshot, disks, plan, throttle).run()
     elif has_moves:
         print_notice(NOTHING_CHANGED)
     plans.require_leaders(snapshot, list(snapshot.partitions))
+    require_done(undone)
     if execute or not has_moves:
         print_result("The replicas are balanced.", output)
 
@@ -101,11 +103,12 @@ def drain(
     snapshot, disks = read_whole_cluster(cluster)
     plan = plans.plan_drain(snapshot, disks, drained)
     has_moves = show_plan(cluster, snapshot, disks, plan, throttle, output)
+    undone = []
     if execute:
         for broker in drained:
             if broker in snapshot.brokers and broker not in disks.cordoned:
                 cordon(cluster, broker)
-        Mover(cluster, snapshot, disks, plan, throttle).run()
+        undone = Mover(cluster, snapshot, disks, plan, throttle).run()
         snapshot, disks = read_whole_cluster(cluster)
     elif has_moves:
         print_notice(NOTHING_CHANGED)
@@ -119,6 +122,7 @@ def drain(
     if not remaining:
         for broker in drained:
             print_result(describe_drained(cluster, broker, snapshot, disks), output)
+    require_done(undone)
 
 
 def show_plan(
@@ -214,18 +218,20 @@ def move(
     check_moves(cluster, snapshot, disks, moves, throttle)
 
     result = "The reassignment is complete."
+    undone = []
     if not execute:
         result = NOTHING_CHANGED
     elif throttle is not None:
-        Mover(cluster, snapshot, disks, plan, throttle).run()
+        undone = Mover(cluster, snapshot, disks, plan, throttle).run()
     elif wait:
         # Scripts rely on the brokers to complete every move, even if the wait is interrupted.
-        Mover(cluster, snapshot, disks, moves, rate=None, is_paced=False).run()
+        undone = Mover(cluster, snapshot, disks, moves, rate=None, is_paced=False).run()
     else:
         Mover(cluster, snapshot, disks, moves, rate=None, is_paced=False).start()
         result = "The reassignment has started; `pykbroker reassign list` shows its progress."
     require_topics(cluster, topics)  # The mover skips a topic that was deleted meanwhile.
     plans.require_leaders(snapshot, snapshot.partitions_of(names))
+    require_done(undone)
     print_notice(result if moves else NOTHING_TO_MOVE)
 
 

@@ -57,6 +57,9 @@ class Throttle:
         partitions: All partitions that this run moves.
         notify: Prints a notice.
         brokers: All brokers that those moves involve.
+
+    Attributes:
+        still_limited: The brokers whose rates `remove` could not restore, because they are down.
     """
 
     def __init__(
@@ -75,6 +78,7 @@ class Throttle:
         self._listed: Mapping[TopicPartition, Move] = {}
         self._limited_brokers: set[int] = set()
         self.has_changed_rates = False
+        self.still_limited: list[int] = []
 
     @property
     def is_set(self) -> bool:
@@ -124,10 +128,7 @@ class Throttle:
                 # Without a throttle, a command must not depend on brokers that have nothing to do with it.
                 if self._rate is not None:
                     raise
-        for broker in sorted(down):
-            self._notify(
-                f"Broker {broker} is down, so it keeps its throttle rate until the next run of this command."
-            )
+        self.still_limited = sorted(down)
 
     def _set_lists(self, topics: Iterable[str], moves: Mapping[TopicPartition, Move]) -> bool:
         """List these moves in the topics, instead of the earlier ones. Return whether another run has entries there."""

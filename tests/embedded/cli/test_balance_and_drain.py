@@ -278,12 +278,36 @@ def test_move_fails_if_its_topic_is_deleted(operator, cluster, monkeypatch):
     assert "complete" not in result.err
 
 
-def test_leader_that_cannot_be_elected_does_not_block_the_end(operator, cluster, monkeypatch):
-    operator.create({"orders": [[0, 1], [0, 1]]})
+@pytest.mark.parametrize("command", ["move orders --brokers 0,1", "balance"])
+def test_leader_that_cannot_be_elected_fails_the_command_at_its_end(operator, cluster, monkeypatch, command):
+    operator.create({"orders": [[0, 1]] * 6})
     monkeypatch.setattr(election, "RESTART_TIMEOUT_MS", 200)
     monkeypatch.setattr(election.reassignment_requests, "elect_preferred_leaders", lambda *_: None)
-    result = operator.run(f"reassign move orders --brokers 0,1 --execute {GENEROUS_THROTTLE}")
-    assert "could not be elected" in result.err
+    result = operator.run(f"reassign {command} --execute {GENEROUS_THROTTLE}", code=1)
+    assert "could not be elected" in result.err.splitlines()[-1]
+    assert "are balanced" not in result.out
+    assert operator.throttles() == {}
+
+
+def test_broker_that_keeps_its_throttle_rate_fails_the_command(operator, cluster, monkeypatch):
+    operator.create({"orders": [[2, 0]]})
+    monkeypatch.setattr("pykbroker.cli.reassigning.throttle.RESTART_TIMEOUT_MS", 200)
+    kills = []
+
+    def kill_the_drained_broker():
+        kills.append(cluster.kill(2))
+        eventually(lambda: operator.partitions()["orders", 0].leader in (0, 1))
+
+    operator.on_start(after=once(kill_the_drained_broker))
+    command = f"reassign drain 2 --execute {GENEROUS_THROTTLE}"
+    result = operator.run(command, code=1)
+    assert "Broker 2 has no replicas" in result.out
+    assert "broker 2 is down and keeps its throttle rate" in result.err.splitlines()[-1]
+
+    kills[0].remove()
+    eventually(lambda: ("2", LEADER_RATE) in operator.throttles())
+    operator.run(command)
+    assert operator.throttles() == {}
 
 
 def test_interrupted_command_continues_and_removes_only_its_own_throttle(operator, monkeypatch):
@@ -432,16 +456,14 @@ def test_interrupted_wait_of_a_move_leaves_no_partition_behind(operator, monkeyp
     eventually(lambda: operator.replicas() == {1: 3})
 
 
-def test_wait_of_a_move_elects_the_moved_partitions_but_does_not_depend_on_that(
-    operator, cluster, monkeypatch
-):
+def test_wait_of_a_move_elects_the_moved_partitions_or_fails(operator, cluster, monkeypatch):
     operator.create({"a": [[0, 1], [0, 1]], "b": [[0, 1], [0, 1]]})
     operator.run("reassign move a --brokers 0,1 --execute --wait")
     eventually(lambda: operator.leaders() == {0: 3, 1: 1})
 
     cluster.faults.on("ElectLeaders").fail("UNKNOWN_SERVER_ERROR")
     monkeypatch.setattr(mover, "SETTLE_MS", 0)
-    assert "were not elected" in operator.run("reassign move b --brokers 0,1 --execute --wait").err
+    assert "were not elected" in operator.run("reassign move b --brokers 0,1 --execute --wait", code=1).err
 
 
 def test_wait_of_a_move_keeps_the_leaders_of_other_partitions(operator, cluster):
