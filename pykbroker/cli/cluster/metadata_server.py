@@ -1,9 +1,9 @@
 """The metadata server of `pykbroker cluster`, and the options with which the brokers reach it.
 
-It is normally a ZooKeeper server on loopback, without authentication. Any local user could bypass an authorizer there.
-So with an authorizer it is a dedicated controller instead, whose listener requires a password that is generated for each
-run. The children get the password in their environment, because other users can read a command line. Both kinds of
-server use the same files, so the data survives when an authorizer is added or removed.
+It is normally a ZooKeeper server on loopback, without authentication. Any local user could add credentials or ACLs there.
+So if the brokers have TLS, SASL or an authorizer, it is a dedicated controller instead, whose listener requires a password
+that is generated for each run. The children get the password in their environment, because other users can read a command
+line. Both kinds of server use the same files, so the data survives when security is added or removed.
 """
 
 from __future__ import annotations

@@ -37,11 +37,10 @@ from pykbroker.cli.cluster.kill_one import kill_on_demand
 from pykbroker.cli.cluster.member import ClusterPlan, ClusterProcess, LineReader
 from pykbroker.cli.cluster.metadata_server import MetadataServer, open_server, secured_server
 from pykbroker.cli.cluster.view import POLL_INTERVAL_S, ClusterView
-from pykbroker.config.authorizer import authorizer_settings
 from pykbroker.config.data_directory import ignored_by_git, reject_broker_directory
 from pykbroker.config.listeners import broker_listeners
 from pykbroker.config.loading import NamedOptions, load, parse_listen_option
-from pykbroker.config.metadata_exposure import EXPOSED, is_security_configured
+from pykbroker.config.metadata_exposure import is_security_configured
 from pykbroker.errors import ExitCode, StartError
 from pykbroker.log.directories.log_dir import read_meta_properties
 from pykbroker.server.net.binding import bind_option
@@ -97,7 +96,7 @@ def plan_metadata_server(plan: ClusterPlan, address: str) -> MetadataServer:
         config = load(None, plan.environ(), plan.sets, NamedOptions(plan.listen)).config
     except StartError:  # The brokers fail too, and report the error.
         return open_server(plan, address)
-    if authorizer_settings(config) is None:
+    if not is_security_configured(config):
         return open_server(plan, address)
     return secured_server(plan, address, config)
 
@@ -239,12 +238,6 @@ class Supervisor:
                 )
                 await nursery.start(self._supervise, self._registry)
                 ready_line += f"; schema registry at http://{self._registry.listen}"
-            config = load(None, self._plan.environ(), self._plan.sets, NamedOptions(self._plan.listen)).config
-            if is_security_configured(config) and authorizer_settings(config) is None:
-                address = self._metadata_server.listen
-                logger.warning(
-                    "The metadata server at %s has no authentication: any local user %s", address, EXPOSED
-                )
             print_status(ready_line)
             report_ready(self._plan.ready_fd, bootstrap)
             if self._plan.kill_one:

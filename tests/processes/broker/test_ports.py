@@ -193,18 +193,25 @@ def test_zookeeper_quorum_and_election_ports(start: Start) -> None:
     assert (second.work_dir / "data" / "myid").read_text() == "2\n"
 
 
-def test_metadata_server_of_cluster(start: Start, tmp_path: Path) -> None:
+def test_metadata_server_of_cluster_with_sasl(start: Start, tmp_path: Path) -> None:
     jaas = tmp_path / "jaas"
     jaas.write_text(f'KafkaServer {{ {PLAIN_MODULE} required username="a" password="b" user_a="b"; }};')
     # Neither is meant for the cluster's own metadata server.
     environ = {"KAFKA_OPTS": f"-Djava.security.auth.login.config={jaas}", "ZOO_ENABLE_AUTH": "yes"}
     settings = {"sasl.enabled.mechanisms": "PLAIN"}
     cluster = start(
-        "1", f"--listen=SASL_PLAINTEXT://{LOOPBACK}:0", command="cluster", settings=settings, environ=environ
+        "1",
+        f"--listen=SASL_PLAINTEXT://{LOOPBACK}:0",
+        "--log-level=info",
+        command="cluster",
+        settings=settings,
+        environ=environ,
     )
-    found = re.search(rf"metadata server at {LOOPBACK}:(\d+) has no authentication", cluster.err)
+    assert "WARNING" not in cluster.err
+    found = re.search(rf"The metadata quorum is at {LOOPBACK}:(\d+)", cluster.err)
     assert found
     assert is_loopback_only(int(found[1]))
+    assert b"Mode: " not in exchange(int(found[1]), b"srvr")
 
 
 @pytest.mark.parametrize("emulate", [[], ["--emulate=2.8"]])
