@@ -13,6 +13,7 @@ from pykbroker.core.security.acls import (
     MATCH,
     PREFIXED,
     WILDCARD_HOST,
+    WILDCARD_PRINCIPAL,
     AclEntry,
     AclFilter,
     ResourcePattern,
@@ -29,7 +30,7 @@ from pykbroker.tools.client.acl_requests import (
     delete_acls,
     describe_acls,
 )
-from pykbroker.tools.client.errors import CommandError
+from pykbroker.tools.client.errors import CommandError, print_notice
 from pykbroker.tools.client.settings import read_client_settings
 
 OPERATION_NAMES = ["all", *(each.name.lower().replace("_", "-") for each in AclOperation)]
@@ -95,6 +96,12 @@ def list_acls(
     print_rows(rows, output)
     if not rows and output == "table":
         print_line("No matching ACLs.")
+
+    if acl_filter.principal not in (None, WILDCARD_PRINCIPAL):
+        of_all_users = describe_acls(cluster, acl_filter._replace(principal=WILDCARD_PRINCIPAL))
+        if of_all_users:
+            count = pluralize(len(of_all_users), "ACL")
+            print_notice(f"{user} also has the {count} of all users, which --user '*' lists.")
 
 
 @acl.command(

@@ -26,7 +26,12 @@ from pykbroker.tools.client.topic_lookup import (
     replica_summary,
     require_topics,
 )
-from pykbroker.tools.client.topic_requests import add_partitions, create_topic, delete_topics
+from pykbroker.tools.client.topic_requests import (
+    DELETION_WARNINGS,
+    add_partitions,
+    create_topic,
+    delete_topics,
+)
 
 SETTINGS = option("--set NAME=VALUE", "Set a topic setting; may be repeated.")
 
@@ -202,7 +207,9 @@ def delete(names: tuple[str, ...] = argument("NAME..."), yes: bool = YES, cluste
         records = pluralize(sum(span.end - span.first for span in ranges.values()), "record")
         if ends.uncertain or len(ranges) < len(partitions_by_key(metadata)):
             records = f"at least {records}"
-        confirm(f"This permanently deletes {', '.join(names)} with {records}. Continue?", yes)
+        effects = [f"This permanently deletes {', '.join(names)} with {records}."]
+        effects += [DELETION_WARNINGS[name] for name in names if name in DELETION_WARNINGS]
+        confirm(f"{' '.join(effects)} Continue?", yes)
     rows = delete_topics(cluster, [row.name or "" for row in metadata])
     for row in rows:
         if not row.error_code:

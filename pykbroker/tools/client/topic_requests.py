@@ -31,6 +31,13 @@ if TYPE_CHECKING:
     from wire.messages.delete_topics import DeletableTopicResult
 
 
+DELETION_WARNINGS = {
+    "__consumer_offsets": "All consumer groups lose their committed offsets.",
+    "__transaction_state": "All transactional producers lose their state, and open transactions may never end.",
+    "__share_group_state": "All share groups lose their progress.",
+    "_schemas": "A schema registry that uses this topic loses all schemas, so their records become unreadable.",
+}
+
 BROKER_DEFAULT = -1
 REQUEST_TIMEOUT_MS = 20_000  # shorter than the connection's response timeout
 NON_LETTERS = re.compile(r"[^a-zA-Z]")

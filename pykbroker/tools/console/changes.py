@@ -16,20 +16,13 @@ from pykbroker.tools.client.offset_reset import plan_reset
 from pykbroker.tools.client.offset_target import Target, parse_target
 from pykbroker.tools.client.retention_changes import deletion_warning
 from pykbroker.tools.client.topic_lookup import offset_bounds, require_topics
-from pykbroker.tools.client.topic_requests import create_topic, delete_topics
+from pykbroker.tools.client.topic_requests import DELETION_WARNINGS, create_topic, delete_topics
 from pykbroker.tools.console.params import Params
 from pykbroker.tools.console.pending_changes import Change
 from pykbroker.tools.console.topic_defaults import default_value
 
 MAX_INT16 = 2**15 - 1
 MAX_INT32 = 2**31 - 1
-
-DELETION_WARNINGS = {
-    "__consumer_offsets": "All consumer groups lose their committed offsets.",
-    "__transaction_state": "All transactional producers lose their state, and open transactions may never end.",
-    "__share_group_state": "All share groups lose their progress.",
-    "_schemas": "A schema registry that uses this topic loses all schemas, so their records become unreadable.",
-}
 
 
 def plan_topic_creation(cluster: Cluster, params: Params) -> Change:

@@ -53,6 +53,16 @@ def test_acls_are_added_listed_and_removed(run: Run) -> None:
     assert not rules(run)
 
 
+def test_list_of_a_user_mentions_the_acls_of_all_users(run: Run) -> None:
+    run("acl", "allow", "*", "read", "--topic", "orders")
+    done = run("acl", "list", "--user", "reader", "--output", "json")
+    assert done.json == []
+    assert "reader also has the 1 ACL of all users" in done.err
+    assert not run("acl", "list", "--user", "reader", "--topic", "payments").err
+    assert not run("acl", "list", "--user", "*").err
+    run("acl", "remove", "*", "--yes")
+
+
 def test_usage_errors_name_the_cause(run: Run) -> None:
     bad_commands = {
         "acl allow reader --topic orders": "give an operation after reader: all, read, write",

@@ -141,6 +141,13 @@ def test_delete_prompts_on_a_terminal(
     assert len(broker.topics) == left
 
 
+def test_delete_says_what_depends_on_the_topic(run: Run, broker: Broker) -> None:
+    broker.create_topic("orders")
+    broker.create_topic("_schemas")
+    assert "with 0 records. Continue?" in run("topic", "delete", "orders").err
+    assert "loses all schemas" in run("topic", "delete", "orders", "_schemas").err
+
+
 def test_deleted_topics_are_reported_when_others_fail(
     run: Run, broker: Broker, monkeypatch: pytest.MonkeyPatch
 ) -> None:
