@@ -16,10 +16,7 @@ from pykbroker.tools.client.errors import CommandError, print_notice
 from pykbroker.tools.client.read_ends import TRANSACTION_WAIT_MS
 from pykbroker.tools.client.record_files.atomic_files import reporting_file_errors
 
-FIRST_RUN_NOTICE = (
-    "No client can read SCRAM credentials, so the backup has no users. It also cannot notice the topics and groups that"
-    " this user may not describe."
-)
+FIRST_RUN_NOTICE = "No client can read SCRAM credentials, so the backup has no users."
 
 
 @command(

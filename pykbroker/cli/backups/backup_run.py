@@ -39,12 +39,14 @@ from pykbroker.cli.backups.source import (
     read_acls,
     read_configs,
     read_offsets,
+    read_stored_topics,
     read_topics,
     unreachable_leaders,
 )
 from pykbroker.cli.backups.topic_copy import HistoryBroken, TopicCopy, check_continuity
 from pykbroker.cli.common.progress import Progress
 from pykbroker.tools.client import TopicPartition
+from pykbroker.tools.client.acl_requests import has_authorizer
 from pykbroker.tools.client.cluster import Cluster
 from pykbroker.tools.client.errors import BrokerUnavailable, CommandError, broker_error
 from pykbroker.tools.client.quota_requests import describe_client_quotas
@@ -304,6 +306,7 @@ class BackupRun:
         self, copies: Mapping[str, CopiedTopic], offsets: Mapping[str, list[SavedOffset]] | None
     ) -> None:
         """Put the copies into the manifest, and end the generations of deleted topics."""
+        stored = self._stored_topics()
         topic_ids = {name: format_topic_id(topic) for name, topic in read_topics(self._cluster).items()}
         generations = self._manifest.generations
 
@@ -330,20 +333,38 @@ class BackupRun:
             self.topic_count += 1
             self.record_count += copied.record_count
 
-        self._end_deleted([name for name in self._current if name not in topic_ids])
+        self._check_unlisted(sorted(stored.union(self._current).difference(topic_ids)))
         generations.sort(key=lambda each: (each.topic, each.number))
 
-    def _end_deleted(self, unlisted: Collection[str]) -> None:
-        """End the generations of the unlisted topics that do not exist. The user may just have lost the permission."""
+    def _stored_topics(self) -> set[str]:
+        """Return the topics on the brokers' disks, if an authorizer may hide some of them from the topic list."""
+        topics: set[str] = set()
+        if not has_authorizer(self._cluster):
+            return topics
+        unknown = None
+        for node in self._cluster.nodes():
+            try:
+                topics |= read_stored_topics(self._cluster, node)
+            except CommandError as error:
+                unknown = error
+        if unknown is not None:
+            # This is no problem of the run, because a user with only some topics may back up those.
+            self.notices.append(
+                f"Cannot tell whether ACLs hide further topics or groups from this user: {unknown}"
+            )
+        return {name for name in topics if not is_excluded(name, self._options.excluded_topics)}
+
+    def _check_unlisted(self, unlisted: Collection[str]) -> None:
+        """End the generations of the unlisted topics that do not exist, and report those that are hidden from the user."""
         if not unlisted:
             return
         for name, topic in topic_metadata(self._cluster, unlisted).items():
             if topic.error_code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
-                previous = self._current[name]
-                previous.end(DELETED, self._now_ms)
-                self.notices.append(
-                    f"Topic {name} was deleted. The backup keeps it as generation {previous.number}."
-                )
+                if previous := self._current.get(name):
+                    previous.end(DELETED, self._now_ms)
+                    self.notices.append(
+                        f"Topic {name} was deleted. The backup keeps it as generation {previous.number}."
+                    )
             elif topic.error_code and not is_excluded(name, self._options.excluded_topics):
                 error = broker_error(topic.error_code, None, f"Topic {name} was not saved")
                 self.problems.append(f"{error}; or leave it out with --exclude-topic")

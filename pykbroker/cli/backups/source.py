@@ -17,6 +17,7 @@ from pykbroker.tools.client.errors import CommandError, broker_error
 from pykbroker.tools.client.group_descriptions import list_all_groups
 from pykbroker.tools.client.group_offsets import fetch_offsets
 from pykbroker.tools.client.group_requests import SHARE_TYPE
+from pykbroker.tools.client.log_dir_requests import describe_log_dirs, replica_sizes
 from pykbroker.tools.client.retention import RETENTION_SETTINGS
 from pykbroker.tools.client.retention_changes import UNITS_MS
 from pykbroker.tools.client.share_group_requests import start_offsets
@@ -57,6 +58,11 @@ def is_excluded(topic: str, patterns: Iterable[str]) -> bool:
 
 def read_topics(cluster: Cluster) -> dict[str, MetadataResponseTopic]:
     return {topic.name or "": topic for topic in all_topics(cluster)}
+
+
+def read_stored_topics(cluster: Cluster, node: int) -> set[str]:
+    """Return the topics in a broker's log directories, including those that the user may not describe."""
+    return {topic for topic, _ in replica_sizes(describe_log_dirs(cluster, node))}
 
 
 def read_configs(

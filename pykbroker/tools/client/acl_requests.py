@@ -17,7 +17,8 @@ from pykbroker.core.security.acls import (
 )
 from pykbroker.core.security.operations import AclOperation, ResourceType
 from pykbroker.tools.client.cluster import Cluster
-from pykbroker.tools.client.errors import require_success
+from pykbroker.tools.client.errors import CommandError, require_success
+from wire.errors import ErrorCode
 from wire.messages.create_acls import AclCreation, CreateAclsRequest
 from wire.messages.delete_acls import DeleteAclsFilter, DeleteAclsRequest
 from wire.messages.describe_acls import DescribeAclsRequest
@@ -71,6 +72,15 @@ def describe_acls(cluster: Cluster, acl_filter: AclFilter) -> list[Acl]:
         for row in response.resources
         for each in row.acls
     )
+
+
+def has_authorizer(cluster: Cluster) -> bool:
+    """Return whether the cluster checks ACLs. Its lists then silently omit what the user may not describe."""
+    try:
+        describe_acls(cluster, AclFilter(name=CLUSTER_NAME))
+    except CommandError as error:
+        return error.code != ErrorCode.SECURITY_DISABLED
+    return True
 
 
 def fields(names: Sequence[str], values: Sequence[object]) -> dict[str, Any]:

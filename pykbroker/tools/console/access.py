@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from pykbroker.core.security.acls import AclFilter
-from pykbroker.tools.client.acl_requests import CLUSTER_NAME, acl_row, describe_acls
+from pykbroker.tools.client.acl_requests import acl_row, describe_acls
 from pykbroker.tools.client.cluster import Cluster
 from pykbroker.tools.client.credentials import describe_credentials
 from pykbroker.tools.client.errors import CommandError
@@ -32,15 +32,6 @@ def list_acls(cluster: Cluster, params: Params) -> Any:
         acls = [each for each in acls if each.entry.principal in (f"User:{user}", ALL_USERS)]
     rows = [acl_row(each) | {"principal": each.entry.principal} for each in acls]
     return page_of(rows, params, "principal", "name") | {"has_authorizer": True}
-
-
-def has_authorizer(cluster: Cluster) -> bool:
-    """Return whether the cluster checks ACLs. Its lists then silently omit what the user may not describe."""
-    try:
-        describe_acls(cluster, AclFilter(name=CLUSTER_NAME))
-    except CommandError as error:
-        return error.code != ErrorCode.SECURITY_DISABLED
-    return True
 
 
 def list_users(cluster: Cluster, params: Params) -> Any:

@@ -6,12 +6,12 @@ from collections import Counter
 from typing import Any
 
 from pykbroker.base.text.addresses import format_address
+from pykbroker.tools.client.acl_requests import has_authorizer
 from pykbroker.tools.client.cluster import Cluster
 from pykbroker.tools.client.config_requests import BROKER, DEFAULT
 from pykbroker.tools.client.errors import BrokerUnavailable, CommandError, NotFound
 from pykbroker.tools.client.log_dir_requests import describe_log_dirs
 from pykbroker.tools.client.quorum_requests import describe_quorum
-from pykbroker.tools.console.access import has_authorizer
 from pykbroker.tools.console.params import Params
 from pykbroker.tools.console.topics import DETAIL_TIMEOUT_S, partition_health, setting_rows
 from wire.messages.metadata import MetadataRequest

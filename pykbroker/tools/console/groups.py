@@ -8,6 +8,7 @@ from typing import Any
 
 from pykbroker.base.machine.clock import SystemClock
 from pykbroker.core.cluster.topics import OFFSETS_TOPIC
+from pykbroker.tools.client.acl_requests import has_authorizer
 from pykbroker.tools.client.cluster import Cluster
 from pykbroker.tools.client.errors import CommandError
 from pykbroker.tools.client.group_descriptions import (
@@ -21,7 +22,6 @@ from pykbroker.tools.client.group_offsets import PartitionLag, describe_lags, to
 from pykbroker.tools.client.group_requests import CONSUMING_TYPES, Group
 from pykbroker.tools.client.lag_age import age_problem, oldest_age_ms, to_seconds, with_ages
 from pykbroker.tools.client.topic_lookup import require_topics, topic_metadata
-from pykbroker.tools.console.access import has_authorizer
 from pykbroker.tools.console.params import Params
 from wire.messages.metadata import MetadataRequest
 

@@ -7,6 +7,7 @@ from collections.abc import Iterable
 from typing import Any
 
 from pykbroker.tools.client import TopicPartition
+from pykbroker.tools.client.acl_requests import has_authorizer
 from pykbroker.tools.client.cluster import Cluster
 from pykbroker.tools.client.config_requests import TOPIC, describe_configs
 from pykbroker.tools.client.log_dir_requests import partition_sizes
@@ -18,7 +19,6 @@ from pykbroker.tools.client.topic_lookup import (
     replica_summary,
     require_topics,
 )
-from pykbroker.tools.console.access import has_authorizer
 from pykbroker.tools.console.params import Params
 from wire.messages.metadata import MetadataResponsePartition, MetadataResponseTopic
 

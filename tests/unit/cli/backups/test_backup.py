@@ -53,7 +53,7 @@ def test_second_run_copies_only_new_records(site):
     first = site.backup()
     assert "Saved 1 topic with 2 new records" in first.err
     assert "SCRAM credentials" in first.err
-    assert "may not describe" in first.err
+    assert "Cannot tell" not in first.err
     assert "with 0 new records" in site.backup().err
     site.old.produce("orders", "c")
     assert "with 1 new record " in site.backup().err
@@ -444,4 +444,25 @@ def test_forbidden_parts_are_errors_unless_they_are_left_out(site):
         for part in ("Topic secret was not saved", "The acls were not saved", "The quotas were not saved"):
             assert part in done.err
         assert site.generations("orders")
-        site.backup("--exclude-topic", "secret", "--without", "acls", "--without", "quotas")
+        done = site.backup("--exclude-topic", "secret", "--without", "acls", "--without", "quotas")
+        assert "Cannot tell whether ACLs hide further topics or groups" in done.err
+
+
+@pytest.mark.slower
+def test_hidden_topics_and_groups_fail_the_first_run(site):
+    settings = {"authorizer.class.name": "kafka.security.authorizer.AclAuthorizer"}
+    with Broker(settings | {"allow.everyone.if.no.acl.found": "true"}) as site.old:
+        site.old.produce("orders", "a")
+        site.old.produce("secret", "b")
+        set_offset(site.old, "audit", 1)
+        assert (
+            site.run(
+                site.old, *["acl", "allow", "shop", "read", "--topic", "secret", "--group", "audit"]
+            ).code
+            == 0
+        )
+        done = site.backup(code=1)
+        assert "Topic secret was not saved" in done.err
+        assert "cannot fetch the offsets of group audit" in done.err
+        assert site.generations("orders")
+        assert "Cannot tell" not in site.backup("--exclude-topic", "secret", "--without", "groups").err
