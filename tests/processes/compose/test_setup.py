@@ -151,6 +151,10 @@ def test_security_command_that_is_not_applied_is_an_error(load: Load, init: str)
         f"jq . | xargs -n1 {CREATE} --topic",
         f"my-probe || {CREATE} --topic a",
         f"if my-probe; then true; else {CREATE} --topic a; fi",
+        f"create='{CREATE} --topic'; my-probe || $create a",
+        f"my-probe && exit 0; {CREATE} --topic a",
+        f"create() {{ if my-probe; then return; fi; {CREATE} --topic $1; }}; create a",
+        f"for name in a b; do my-probe && continue; {CREATE} --topic $name; done",
         "kafka-configs --bootstrap-server kafka:29092 --alter --topic first --add-config $(jq .)",
     ],
 )
@@ -185,6 +189,9 @@ def test_change_that_another_skipped_command_prevents_is_an_error(load: Load, te
     [
         (f'if [ -n "$EXTRA" ]; then {CREATE} --topic a; fi; kafka-console-consumer --topic a', {}),
         (f"{LIST} > /dev/null || {CREATE} --topic a; my-application", {}),
+        (f"{CREATE} --topic a; my-probe && exit 0; echo failed; exit 1", {"a": 1}),
+        (f"for try in 1 2; do my-probe && break; sleep 1; done; {CREATE} --topic a", {"a": 1}),
+        (f"{CREATE} --topic a; my-probe; {LIST} | grep -q a && exit 0; {CREATE} --topic b", {"a": 1}),
         (f"{CREATE} --topic a && {TOO_MANY} | kafka-console-producer --topic a", {"a": 1}),
     ],
 )

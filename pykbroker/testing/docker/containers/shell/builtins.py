@@ -15,6 +15,7 @@ from pykbroker.testing.docker.containers.shell.system import (
     Blocks,
     Call,
     Exit,
+    Leave,
     UnknownProgram,
     Unsupported,
     quoted,
@@ -31,12 +32,12 @@ SIGNAL = re.compile(r"(SIG)?(HUP|INT|QUIT|ABRT|KILL|USR[12]|PIPE|ALRM|TERM)|[1-9
 """No script receives one of these, so a trap for them never runs."""
 
 
-class Return(Exception):
+class Return(Leave):
     def __init__(self, status: int) -> None:
         self.status = status
 
 
-class Jump(Exception):
+class Jump(Leave):
     """`break` or `continue`."""
 
     def __init__(self, continues: bool, levels: int) -> None:

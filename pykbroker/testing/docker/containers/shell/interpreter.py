@@ -51,6 +51,7 @@ from pykbroker.testing.docker.containers.shell.system import (
     Buffer,
     Call,
     Exit,
+    Leave,
     Streams,
     System,
     UnknownProgram,
@@ -198,15 +199,29 @@ class Shell:
     def _lines_of(self, node: object) -> list[str]:
         """Return the simple commands in a syntax tree, and in the functions that it calls."""
         called = [body for name, body in self.functions.items() if name in command_names(node)]
-        return [*command_lines([node, *called])]
+        return [*command_lines([node, *called], lambda name: " ".join(self.variables[name].values))]
 
     @contextmanager
     def _followed_by(self, rest: object) -> Iterator[None]:
-        """Record that an `Abort` in this block skips the commands in the syntax tree `rest`."""
+        """Record that an `Abort` or a `Leave` in this block skips the commands in the syntax tree `rest`."""
         try:
             yield
         except Abort as error:
             error.skipped = [*error.skipped, *self._lines_of(rest)]
+            raise
+        except Leave as leave:
+            if leave.is_assumed and (skipped := self._lines_of(rest)):
+                self.system.on_assumed_branch("the commands after that branch were not run", skipped)
+            raise
+
+    @contextmanager
+    def _in_branch(self) -> Iterator[None]:
+        """Record whether a skipped command has selected the branch that this block runs, in case the branch leaves."""
+        is_assumed = self.is_status_assumed
+        try:
+            yield
+        except Leave as leave:
+            leave.is_assumed |= is_assumed
             raise
 
     def _check_status(self, status: int, streams: Streams) -> None:
@@ -309,7 +324,8 @@ class Shell:
         with self._followed_by([command.then, command.otherwise]):
             is_true = not self._test(command.condition, streams)
         self._report_assumed_branch(command.then, is_true, command.otherwise)
-        return self.run(command.then if is_true else command.otherwise, streams)
+        with self._in_branch():
+            return self.run(command.then if is_true else command.otherwise, streams)
 
     def _and_or(self, command: AndOr, streams: Streams) -> int:
         with self._followed_by(command.rest):
@@ -318,7 +334,7 @@ class Shell:
             is_run = (status == 0) == (operator == "&&")
             self._report_assumed_branch(each, is_run)
             if is_run:
-                with self._followed_by(command.rest[number:]):
+                with self._followed_by(command.rest[number:]), self._in_branch():
                     status = (self.run if number == len(command.rest) else self._test)(each, streams)
         return status
 

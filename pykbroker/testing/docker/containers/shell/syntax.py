@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from itertools import takewhile
 from typing import NamedTuple, TypeAlias
@@ -178,16 +178,21 @@ def _without_expansions(word: Word) -> str:
     return "".join(part.text for part in word if isinstance(part, Text))
 
 
-def command_lines(node: object) -> Iterator[str]:
-    """Yield the words of every simple command in a tree, and its here-documents, without their expansions."""
+def command_lines(node: object, value_of: Callable[[str], str]) -> Iterator[str]:
+    """Yield the words of every simple command in a tree, and its here-documents, without their expansions.
+
+    A variable in a command's name often holds options too, so the line begins with its value, which `value_of` returns.
+    """
     if isinstance(node, Simple):
-        yield " ".join(map(_without_expansions, node.words))
+        name = node.words[0] if node.words else ()
+        values = [value_of(part.name) for part in name if isinstance(part, Parameter)]
+        yield " ".join([*values, *map(_without_expansions, node.words)])
         for redirect in node.redirects:
             if redirect.operator.startswith("<<"):
                 yield from _without_expansions(redirect.target).replace("\\\n", " ").splitlines()
     if isinstance(node, tuple | list):
         for child in node:
-            yield from command_lines(child)
+            yield from command_lines(child, value_of)
 
 
 def first_words(node: object) -> str:

@@ -76,7 +76,17 @@ class Abort(Exception):
     skipped: Sequence[str] = ()
 
 
-class Exit(Exception):
+class Leave(Exception):
+    """A script skips the rest of a loop's body, a function or a shell.
+
+    Attributes:
+        is_assumed: A skipped command has decided that, as a condition.
+    """
+
+    is_assumed = False
+
+
+class Exit(Leave):
     """The current shell exits. `is_given` is False for `exit` without a number."""
 
     def __init__(self, status: int, is_given: bool = True) -> None:
