@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from contextlib import suppress
 from typing import Any
 from unittest.mock import Mock
 
@@ -163,6 +164,28 @@ def test_transaction_state_survives_a_restart(
         log.abandon()
     again = open_log(disk, segment_bytes=segment_bytes, clean=clean, recovery_point=log.recovery_point)
     assert state(again) == before
+
+
+@pytest.mark.parametrize("segment_bytes", [200, 1_000, 1_000_000])
+@pytest.mark.parametrize("suffixes", [(".index", ".timeindex", ".txnindex"), (".index", ".timeindex")])
+def test_transaction_state_survives_the_deletion_of_all_indexes(
+    disk: Any, open_log: Callable[..., Log], segment_bytes: int, suffixes: tuple[str, ...]
+) -> None:
+    """Operators delete `*index` or `*.index` on a stopped broker, to have the indexes rebuilt."""
+    log = open_log(disk, segment_bytes=segment_bytes)
+    append_transactions(log)
+    before = state(log)
+    log.close()
+    for segment in log.segments:
+        for suffix in suffixes:
+            with suppress(FileNotFoundError):
+                disk.unlink(segment.prefix + suffix)
+
+    # The second start needs no recovery, so it shows that the first one has saved the indexes.
+    for clean in (False, True):
+        log = open_log(disk, segment_bytes=segment_bytes, clean=clean, recovery_point=log.recovery_point)
+        assert state(log) == before
+        log.close()
 
 
 def test_aborted_entries_below_the_recovery_point_survive_a_kill(
