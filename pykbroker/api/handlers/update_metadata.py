@@ -6,7 +6,7 @@ reads the metadata store when it registers. Kafka's controller omits partitions 
 clients see them as leaderless. A local replica that the request assigns only to other brokers is deleted, if its leader
 epoch is not newer and the metadata store agrees.
 
-A request without partitions can instead announce planned leader changes (server/peers/planned_change_tag.py).
+A request without partitions can instead announce planned changes (server/peers/planned_change_tag.py).
 
 Versions: those that Kafka 3.9 sends, including with an old inter.broker.protocol.version. v8 can mark the request as
 full (KIP-866). Topics that it omits are then removed.
@@ -40,7 +40,7 @@ async def handle(ctx: Context, request: UpdateMetadataRequest) -> UpdateMetadata
     await check_controller_request(ctx, request)
     broker = ctx.broker
     if changes := tagged_changes(request.unknown_tags):
-        lagging = await broker.replicas.yield_leaderships(changes)
+        lagging = await broker.replicas.prepare_changes(changes)
         return UpdateMetadataResponse(unknown_tags=planned_change_tag(lagging))
 
     async with broker.controller.hold() as image:

@@ -40,6 +40,9 @@ class LivenessCheck:
     def __init__(self, image: ClusterImage, connect: Connect, open_connection: Connect) -> None:
         """`image` is that of this broker, which is the controller. `open_connection` returns one to borrow, if any."""
         self.confirmed = frozenset({image.controller_id})
+        self.needed_s: Mapping[int, float] = (
+            EMPTY_MAP  # The additional time that the probe gave slow brokers.
+        )
         self._image = image
         self._connect = connect
         self._open_connection = open_connection
@@ -53,6 +56,7 @@ class LivenessCheck:
         if self._has_probed:
             return False
         self._has_probed = True
+        self.needed_s = needed_s
         responded = await self._probe_unconfirmed(PROBE_TIMEOUT_S, needed_s)
         self.confirmed = self.confirmed.union(responded)
         return bool(responded)

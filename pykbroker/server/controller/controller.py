@@ -134,7 +134,7 @@ class Controller:
         self.topic_auto_creation = TopicAutoCreation(
             self.topics, metadata, clock, config, lambda: self.active, connect
         )
-        self.state_machine = PartitionStateMachine(writer, unclean, voters, logs.yield_leaderships)
+        self.state_machine = PartitionStateMachine(writer, unclean, voters, logs.prepare_changes)
         self.znode_requests = ZnodeRequests(store, metadata, writer, self.state_machine, clock, unreadable)
         self._logs = logs
         self._active_epoch = 0  # The last controller epoch in which this broker has become active.

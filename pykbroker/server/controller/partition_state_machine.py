@@ -6,7 +6,7 @@ election or reassignment. core/controller makes the decisions, and its leader_el
 A change is decided on the metadata image under the writer's lock. It is written with one SetData per partition,
 conditional on the version in the image, and only then becomes the new image. Every method that writes raises ApiError
 if the write fails or this broker is not the controller. An election or a reassignment replaces a running leader only
-after that leader has yielded (planned_changes.py).
+after that leader has yielded, and leaves an ISR of one only after that replica has flushed (planned_changes.py).
 
 Kafka counterparts: PartitionStateMachine, ReplicaStateMachine,
 KafkaController (processAlterPartition, onPartitionReassignment).
@@ -66,9 +66,10 @@ from pykbroker.server.cluster.liveness_check import LivenessCheck
 from pykbroker.server.cluster.pipelined import map_concurrently
 from pykbroker.server.controller.planned_changes import (
     Outcome,
+    PrepareLocally,
     SuccessorLags,
-    YieldLocally,
     prepare_leader_changes,
+    prepare_remaining_replicas,
     repeat_while_lagging,
 )
 from wire.errors import ErrorCode
@@ -105,7 +106,7 @@ class PartitionStateMachine:
         writer: ClusterWriter,
         unclean: Callable[[TopicImage], bool],
         voters: Callable[[], Collection[int | None]],
-        yield_locally: YieldLocally,
+        prepare_locally: PrepareLocally,
     ) -> None:
         """`unclean` returns whether a topic allows unclean leader elections, and `voters` the voters' node IDs."""
         self._writer = writer
@@ -115,7 +116,7 @@ class PartitionStateMachine:
         self._has_deferred = trio.Event()
         self.allows_unclean = unclean
         self._voters = voters
-        self._yield_locally = yield_locally
+        self._prepare_locally = prepare_locally
         self._shutting_down: dict[int, int] = {}  # The brokers in controlled shutdown, with their epochs.
         # The partitions that each of them has handed over in batches.
         self._handed_over: dict[int, set[TopicPartition]] = {}
@@ -533,16 +534,22 @@ class PartitionStateMachine:
         lagging = await self._commit_planned(_with_partitions(image, decided))
         return outcome | dict.fromkeys(lagging, SuccessorLags(code_if_lagging))
 
-    async def _commit_planned(self, after: ClusterImage) -> Collection[TopicPartition]:
-        """Like `_commit`, but let the replaced leaders yield first. Return the partitions that are left unchanged."""
+    async def _commit_planned(
+        self, after: ClusterImage, needed_s: Mapping[int, float] = EMPTY_MAP
+    ) -> Collection[TopicPartition]:
+        """Like `_commit`, but let the replicas prepare first. Return the partitions that are left unchanged.
+
+        `needed_s` is the additional time for slow brokers.
+        """
         before = self._writer.image
         brokers = self._writer.liveness_check(before)
-        lagging = await prepare_leader_changes(before, after, brokers, self._yield_locally)
-        unchanged: dict[str, dict[int, PartitionImage]] = {}
-        for name, index in lagging:
-            unchanged.setdefault(name, {})[index] = before.topics[name].partitions[index]
-        await self._commit(_with_partitions(after, unchanged))
-        return lagging
+
+        # The flushes come first, because a leader that yields rejects writes.
+        unflushed = await prepare_remaining_replicas(before, after, brokers, self._prepare_locally, needed_s)
+        after = _without_changes(before, after, unflushed)
+        lagging = await prepare_leader_changes(before, after, brokers, self._prepare_locally)
+        await self._commit(_without_changes(before, after, lagging))
+        return unflushed + lagging
 
     async def _complete_reassignments(
         self, topics: Iterable[str], living: LivenessCheck | None = None
@@ -573,7 +580,7 @@ class PartitionStateMachine:
         if completed != ready:
             self._defer([(name, each.index) for name, partitions in ready.items() for each in partitions])
         if completed:
-            lagging = await self._commit_planned(after)
+            lagging = await self._commit_planned(after, check.needed_s)
             self._defer(lagging)
             if count := sum(map(len, completed.values())) - len(lagging):
                 logger.info("Completed the reassignment of %d partitions", count)
@@ -628,6 +635,16 @@ class PartitionStateMachine:
                 ]
             )
         await self._writer.commit(groups, image)
+
+
+def _without_changes(
+    before: ClusterImage, after: ClusterImage, keys: Iterable[TopicPartition]
+) -> ClusterImage:
+    """Return `after` with these partitions as they were in `before`."""
+    unchanged: dict[str, dict[int, PartitionImage]] = {}
+    for name, index in keys:
+        unchanged.setdefault(name, {})[index] = before.topics[name].partitions[index]
+    return _with_partitions(after, unchanged)
 
 
 def _with_partitions(

@@ -1,6 +1,6 @@
-"""The controller's part of a planned leader change: a preferred election, or a reassignment that removes the leader.
+"""The controller's part of a planned change: a preferred election, or a reassignment that removes replicas.
 
-Before it writes such a change, the controller asks the leader to yield (partitions/yielding.py). It holds the writer's lock
+Before it replaces a leader, the controller asks that leader to yield (partitions/yielding.py). It holds the writer's lock
 meanwhile, so the leader epoch that it names is the one that it ends. The leader's response decides:
 
 - The successor has all acknowledged records: the change is written.
@@ -8,12 +8,16 @@ meanwhile, so the leader epoch that it names is the one that it ends. The leader
   acknowledges no uncommitted record while the successor makes progress.
 - There is no response within RESPONSE_TIMEOUT_S: the change is written, because it may be what ends an outage. It can then
   lose records that were written with `acks=1`, as the failure of that leader would.
+
+Before it removes a candidate and leaves an ISR of one, the controller asks the remaining replica to flush
+(partitions/remaining_replica.py). The change is left out, and tried again, until that replica confirms its flush. Here a
+missing response counts as a refusal, because that broker may just have lost its power.
 """
 
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Awaitable, Callable, Collection, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
 
 import trio
 
@@ -30,28 +34,74 @@ logger = get_logger(__name__)
 
 RESPONSE_TIMEOUT_S = 1.5  # The leader itself waits for up to 0.5 s.
 CATCH_UP_TIMEOUT_S = 5.0  # How long a client's request waits for a successor.
+MIN_ATTEMPT_S = 0.1  # An attempt ends at once if a broker refuses the connection.
 
-YieldLocally = Callable[[Sequence[PlannedChange]], Awaitable[Sequence[PlannedChange]]]
-"""Makes the controller's own leaders yield, and returns the changes that are not safe yet."""
+PrepareLocally = Callable[[Sequence[PlannedChange]], Awaitable[Sequence[PlannedChange]]]
+"""Prepares the controller's own replicas, and returns the changes that are not safe yet."""
 Outcome = dict[TopicPartition, ApiError | None]
 
 
 class SuccessorLags(ApiError):
-    """A client's request would replace the leader by a replica that lacks acknowledged records."""
+    """A client's request would leave a leader that lacks acknowledged records, or has to flush them first."""
 
     def __init__(self, code: ErrorCode) -> None:
-        super().__init__(code, "The new leader has not fetched all acknowledged records yet. Try again.")
+        super().__init__(
+            code, "The new leader has not fetched or flushed all acknowledged records yet. Try again."
+        )
+
+
+async def prepare_remaining_replicas(
+    before: ClusterImage,
+    after: ClusterImage,
+    brokers: LivenessCheck,
+    prepare_locally: PrepareLocally,
+    needed_s: Mapping[int, float],
+) -> list[TopicPartition]:
+    """Make the replicas that `after` leaves alone flush, and return the partitions that must not change yet."""
+    unflushed: set[PlannedChange] = set()
+
+    async def prepare(broker_id: int, changes: Sequence[PlannedChange]) -> None:
+        if broker_id == before.controller_id:
+            unflushed.update(await prepare_locally(changes))
+            return
+        timeout_s = RESPONSE_TIMEOUT_S + needed_s.get(broker_id, 0.0)
+        response = await brokers.request(before.brokers[broker_id], timeout_s, planned_change_tag(changes))
+        unflushed.update(changes if response is None else tagged_changes(response.unknown_tags))
+
+    by_replica = changes_by_remaining_replica(before, after)
+    if not by_replica:
+        return []
+    async with trio.open_nursery() as nursery:
+        for broker_id, changes in by_replica.items():
+            nursery.start_soon(prepare, broker_id, changes)
+    return _partitions_of(before, by_replica, unflushed)
+
+
+def changes_by_remaining_replica(before: ClusterImage, after: ClusterImage) -> dict[int, list[PlannedChange]]:
+    """Return the changes that remove a candidate and leave an ISR of one, by the registered broker in that ISR."""
+    changes = defaultdict(list)
+    for name, partitions in diff_partitions(before, after).items():
+        topic = before.topics[name]
+        for new in partitions:
+            old = topic.partitions[new.index]
+            removes_candidate = any(each not in new.replicas for each in old.candidates)
+            if removes_candidate and len(new.isr) == 1 and new.isr[0] in before.brokers:
+                remaining = new.isr[0]
+                changes[remaining].append(
+                    PlannedChange(topic.topic_id, old.index, old.leader_epoch, remaining)
+                )
+    return changes
 
 
 async def prepare_leader_changes(
-    before: ClusterImage, after: ClusterImage, brokers: LivenessCheck, yield_locally: YieldLocally
+    before: ClusterImage, after: ClusterImage, brokers: LivenessCheck, prepare_locally: PrepareLocally
 ) -> list[TopicPartition]:
     """Make the leaders that `after` replaces yield, and return the partitions that must not change yet."""
     lagging: set[PlannedChange] = set()
 
     async def prepare(leader: int, changes: Sequence[PlannedChange]) -> None:
         if leader == before.controller_id:
-            lagging.update(await yield_locally(changes))
+            lagging.update(await prepare_locally(changes))
             return
         response = await brokers.request(
             before.brokers[leader], RESPONSE_TIMEOUT_S, planned_change_tag(changes)
@@ -72,11 +122,18 @@ async def prepare_leader_changes(
     async with trio.open_nursery() as nursery:
         for leader, changes in by_leader.items():
             nursery.start_soon(prepare, leader, changes)
+    return _partitions_of(before, by_leader, lagging)
+
+
+def _partitions_of(
+    image: ClusterImage, announced: Mapping[int, Sequence[PlannedChange]], unsafe: Collection[PlannedChange]
+) -> list[TopicPartition]:
+    """Return the partitions of the announced changes that are not safe."""
     return [
-        (before.topic_names[change.topic_id], change.partition)
-        for changes in by_leader.values()
+        (image.topic_names[change.topic_id], change.partition)
+        for changes in announced.values()
         for change in changes
-        if change in lagging
+        if change in unsafe
     ]
 
 
@@ -98,9 +155,12 @@ async def repeat_while_lagging(
     keys: Iterable[TopicPartition], attempt: Callable[[Iterable[TopicPartition]], Awaitable[Outcome]]
 ) -> Outcome:
     """Repeat a client's change for the partitions whose successors lag. Each attempt waits for them."""
-    deadline = trio.current_time() + CATCH_UP_TIMEOUT_S
+    began = trio.current_time()
+    deadline = began + CATCH_UP_TIMEOUT_S
     outcome = await attempt(keys)
     while (lagging := _lagging(outcome)) and trio.current_time() < deadline:
+        await trio.sleep_until(began + MIN_ATTEMPT_S)
+        began = trio.current_time()
         outcome |= await attempt(lagging)
     return outcome
 

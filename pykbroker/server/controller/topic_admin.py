@@ -83,8 +83,8 @@ class LocalLogs(DeletedLogs, Protocol):
     def offline_replicas(self) -> Collection[tuple[str, int]]:
         """Return the local replicas that have to leave their ISRs because of a disk failure."""
 
-    async def yield_leaderships(self, changes: Sequence[PlannedChange]) -> Sequence[PlannedChange]:
-        """Prepare these local leaders for their replacement, and return the changes that are not safe yet."""
+    async def prepare_changes(self, changes: Sequence[PlannedChange]) -> Sequence[PlannedChange]:
+        """Prepare the local replicas for these changes, and return those that are not safe yet."""
 
 
 class TopicAdmin:

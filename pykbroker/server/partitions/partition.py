@@ -18,8 +18,9 @@ Invariants:
    With followers, in_sync_replicas.py derives it from their fetches, and it stands still below `min.insync.replicas`.
    While a flush is *required*, the leader's own copy counts only as far as it is flushed. By default, that is while the
    ISR is the leader alone, so a committed record is on a second broker or on the disk. A replica that a reassignment
-   will leave alone flushes too, as a follower before each fetch. An explicit `flush.messages` replaces these rules, and
-   requires a flush when that many records are unflushed. The flush begins at once (log_flusher.py).
+   will leave alone flushes too, as a follower before each fetch, and the reassignment waits for that
+   (remaining_replica.py). An explicit `flush.messages` replaces these rules, and requires a flush when that many records
+   are unflushed. The flush begins at once (log_flusher.py).
 3. A produce request with `acks=all` is acknowledged only when its records are committed. The same holds for `acks=1` while
    the leader is in doubt or yields, because another leader may be overwriting these offsets. Otherwise `acks=1` waits only
    for a flush that an explicit `flush.messages` requires.
@@ -81,6 +82,7 @@ from pykbroker.server.partitions.partition_reads import (
     diverging_epoch,
     skip_empty_batches,
 )
+from pykbroker.server.partitions.remaining_replica import RemainingAlone
 from pykbroker.server.partitions.replica_options import ReplicaOptions
 from pykbroker.server.partitions.roles import Role
 from pykbroker.server.partitions.waiters import PartitionWaiters
@@ -102,7 +104,8 @@ class Partition:
     __slots__ = (  # noqa: RUF023 - in the order of the constructor
         "__weakref__", "topic", "topic_id", "index", "is_internal", "log", "closed", "is_offline",
         "role", "is_leader", "in_doubt", "leader", "leader_epoch", "replicas", "isr", "followers", "high_watermark",
-        "epoch_start_offset", "_uncommitted_bytes", "adding", "_removing", "_yielding", "last_stall", "_acknowledged_end",
+        "epoch_start_offset", "_uncommitted_bytes", "adding", "_removing", "_remaining_alone", "_yielding", "last_stall",
+        "_acknowledged_end",
         "settings", "flush_messages", "_flush_threshold", "is_leader_throttled", "is_follower_throttled",
         "min_isr", "is_under_min_isr", "_logged_isr",
         "waiters", "faults", "flush_status", "broker_id", "clock", "_threads", "options", "_rejected_batches",
@@ -136,6 +139,7 @@ class Partition:
         self.replicas: tuple[int, ...] = ()
         self.adding: tuple[int, ...] = ()  # The replicas that a reassignment is adding.
         self._removing: tuple[int, ...] = ()
+        self._remaining_alone: RemainingAlone | None = None
         self.isr: tuple[int, ...] = ()
         self.followers: LeaderState | None = None  # Set for a LEADER or SUSPENDED replica that has followers.
         self.high_watermark = log.log_start_offset
@@ -291,6 +295,8 @@ class Partition:
             self._removing = image.removing
         if self._yielding is not None and image.leader_epoch > self._yielding.leader_epoch:
             self._yielding = None
+        if self._remaining_alone is not None and image.leader_epoch > self._remaining_alone.leader_epoch:
+            self._remaining_alone = None
         self.leader = image.leader
         self.leader_epoch = image.leader_epoch
         self.isr = image.isr
@@ -588,12 +594,24 @@ class Partition:
         self.flush_messages = 0 if configured is None or configured == NEVER else configured
         # The end of a reassignment deletes the other replicas, so the one that remains must have flushed its copy by then.
         remaining = tuple(each for each in self.replicas if each not in self._removing)
-        is_alone = (self.broker_id,) in (self.isr, remaining)
+        is_alone = (self.broker_id,) in (self.isr, remaining) or self._remaining_alone is not None
         if configured is None and is_alone and not self.options.is_temporary:
             self._flush_threshold = 1
         else:
             self._flush_threshold = self.flush_messages
         self._request_due_flush()
+
+    def prepare_to_remain_alone(self, leader_epoch: int) -> None:
+        """Flush like an only replica in this leader epoch, which the controller is about to end (remaining_replica.py)."""
+        if self._remaining_alone is None or self._remaining_alone.leader_epoch < leader_epoch:
+            self._remaining_alone = RemainingAlone(leader_epoch, self.log_end_offset)
+            self._update_flush_threshold()
+
+    def count_unflushed_backlog(self) -> int:
+        """Return how many of the records from before `prepare_to_remain_alone` still wait for a required flush."""
+        if self._remaining_alone is None or not self.needs_flush:
+            return 0
+        return max(self._remaining_alone.end_offset - self.log.flushed_offset, 0)
 
     def _request_due_flush(self) -> None:
         if self.is_flush_due:

@@ -53,7 +53,6 @@ from pykbroker.log.directories.recovery_job import RecoveryJob
 from pykbroker.log.flushing.flush import run_in_parallel
 from pykbroker.log.log import Log
 from pykbroker.log.recovery.loader import RecoveryNeeded
-from pykbroker.server.partitions import yielding
 from pykbroker.server.partitions.checkpointer import Checkpointer
 from pykbroker.server.partitions.cold_reads import ColdDataLoader
 from pykbroker.server.partitions.damaged_replicas import DamagedReplicas
@@ -61,8 +60,10 @@ from pykbroker.server.partitions.log_flusher import LogFlusher
 from pykbroker.server.partitions.offset_lookups import TimestampSearcher
 from pykbroker.server.partitions.partition import Partition
 from pykbroker.server.partitions.partition_settings import PartitionSettings
+from pykbroker.server.partitions.remaining_replica import flush_remaining_replicas
 from pykbroker.server.partitions.replica_logs import ReplicaLogs
 from pykbroker.server.partitions.replica_options import ReplicaOptions
+from pykbroker.server.partitions.yielding import yield_leaderships
 from pykbroker.server.peers.planned_change_tag import PlannedChange
 from wire.errors import ErrorCode
 from zk.disk_reserve import OUT_OF_SPACE
@@ -352,9 +353,13 @@ class ReplicaManager:
         if partition.is_leader and len(partition.isr) > 1:
             partition.suspend()
 
-    async def yield_leaderships(self, changes: Sequence[PlannedChange]) -> list[PlannedChange]:
-        """See `yielding.yield_leaderships`."""
-        return await yielding.yield_leaderships(changes, self.partition_by_id)
+    async def prepare_changes(self, changes: Sequence[PlannedChange]) -> list[PlannedChange]:
+        """Prepare the local replicas for the controller's planned changes, and return those that are not safe yet."""
+        remaining = [change for change in changes if change.successor == self._broker_id]
+        replaced = [change for change in changes if change.successor != self._broker_id]
+        unflushed = await flush_remaining_replicas(remaining, self.partition_by_id)
+        lagging = await yield_leaderships(replaced, self.partition_by_id)
+        return unflushed + lagging
 
     def resign_all(self) -> None:
         """Put every leader that has followers into `Role.RESIGNED`, now and until `allow_leading` is called."""

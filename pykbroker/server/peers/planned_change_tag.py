@@ -1,4 +1,4 @@
-"""The planned leader changes in an UpdateMetadata request and its response (server/partitions/yielding.py).
+"""The planned changes in an UpdateMetadata request and its response (server/controller/planned_changes.py).
 
 Kafka has no request for them, so they are in a tagged field of an UpdateMetadata request without partitions. The same
 field of the response has the changes that are not safe yet. Apache Kafka and pykbroker up to 1.8.0 skip the field, and
@@ -19,7 +19,10 @@ ENTRY = Struct(">16siii")
 
 
 class PlannedChange(NamedTuple):
-    """The controller is about to end `leader_epoch`, and to make `successor` the leader."""
+    """The controller is about to end `leader_epoch`, and to make `successor` the leader.
+
+    The successor itself receives this only if it will be the whole ISR.
+    """
 
     topic_id: bytes
     partition: int

@@ -53,7 +53,7 @@ class NoLogs:
     def offline_replicas(self) -> list[tuple[str, int]]:
         return []
 
-    async def yield_leaderships(self, changes: object) -> list[object]:
+    async def prepare_changes(self, changes: object) -> list[object]:
         return []
 
 

@@ -1,0 +1,64 @@
+"""How the last in-sync replica that a reassignment leaves makes sure that it has flushed all committed records.
+
+A committed record is on a second broker or on the disk (partition.py). The end or the cancellation of a reassignment deletes
+replicas, and may leave an ISR of one. That replica may have its records only in the page cache. So the controller first
+announces the change to it (controller/planned_changes.py), whether it leads or follows:
+
+1. The replica records its log end offset, and applies the rule of an only replica for the rest of that leader epoch. From
+   now on its copy of a record counts only when it is flushed.
+2. It reports the change as not safe until it has flushed the records before the recorded offset. Later records need no
+   wait, because they are not committed before their flush. So steady writes cannot delay the change forever.
+
+Where an only replica would not flush either, as with an explicit `flush.messages`, the change is safe at once.
+
+Example: brokers 1 and 2 have the committed offsets up to 109, and the replication factor is lowered to keep only broker 2.
+Its flush takes 2 s, so it reports the first announcements as not safe. When it has flushed offset 109, the controller
+completes the reassignment, and broker 1 deletes its log.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from typing import TYPE_CHECKING, NamedTuple
+
+from pykbroker.errors import ApiError
+from pykbroker.server.partitions.yielding import wait_until_replicated
+
+if TYPE_CHECKING:
+    from pykbroker.server.partitions.partition import Partition
+    from pykbroker.server.peers.planned_change_tag import PlannedChange
+
+FLUSH_TIMEOUT_S = 0.5  # The controller holds its lock meanwhile.
+
+
+class RemainingAlone(NamedTuple):
+    """A controller's announcement that this replica will be the whole ISR after `leader_epoch`.
+
+    Attributes:
+        end_offset: The log end offset at the first announcement.
+    """
+
+    leader_epoch: int
+    end_offset: int
+
+
+async def flush_remaining_replicas(
+    changes: Iterable[PlannedChange], find_partition: Callable[[bytes, int], Partition]
+) -> list[PlannedChange]:
+    """Make these replicas flush, and return the changes that are still not safe after a short wait."""
+    partitions = {}
+    unavailable = []
+    for change in changes:
+        try:
+            partition = find_partition(change.topic_id, change.partition)
+        except ApiError:
+            unavailable.append(change)
+            continue
+        if partition.leader_epoch <= change.leader_epoch:
+            partition.prepare_to_remain_alone(change.leader_epoch)
+            partitions[change] = partition
+
+    unflushed = await wait_until_replicated(
+        partitions, lambda change: partitions[change].count_unflushed_backlog(), FLUSH_TIMEOUT_S
+    )
+    return unavailable + unflushed

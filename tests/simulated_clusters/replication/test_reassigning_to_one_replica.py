@@ -1,0 +1,206 @@
+"""A reassignment that leaves one in-sync replica deletes the others only when that replica has flushed its records."""
+
+import pytest
+import trio
+
+from pykbroker.api.handlers import update_metadata
+from pykbroker.config.topic_settings import NEVER
+from pykbroker.server.controller.planned_changes import SuccessorLags
+from pykbroker.server.partitions.log_flusher import LogFlusher
+from tests.support.world.admin import TOPIC, alter_config, create_topic_on
+from tests.support.world.cluster import UNLIMITED_RETENTION
+from tests.support.world.decorators import on_cluster
+from wire.records.record import Record, build_batch
+
+SETTINGS = UNLIMITED_RETENTION | {"auto.leader.rebalance.enable": "false"}
+KEY = "t", 0
+FLUSH_S = 8
+
+
+def slow_down_flushes(monkeypatch, broker_id, seconds=FLUSH_S):
+    run_flush = LogFlusher._run_in_task
+
+    async def flush_slowly(self, flush, job):
+        if flush.partition.broker_id == broker_id:
+            await trio.sleep(seconds)
+        await run_flush(self, flush, job)
+
+    monkeypatch.setattr(LogFlusher, "_run_in_task", flush_slowly)
+
+
+def state(cluster):
+    return cluster.partition("t", known_by=cluster.controller)
+
+
+async def reassign(cluster, target):
+    return (await cluster.brokers[cluster.controller].controller.state_machine.reassign({KEY: target}))[KEY]
+
+
+async def cut_power(cluster, broker_id):
+    cluster.kill(broker_id, disk=cluster.host(broker_id).disk.after_crash())
+    await cluster.start(broker_id)
+
+
+async def wait_for_replicas(cluster, *replicas):
+    await cluster.wait_until(lambda: state(cluster).replicas == replicas)
+
+
+async def with_two_records(cluster, survivor_role):
+    """Create a partition with two replicas, and return the one that will remain and the other."""
+    leader, follower = cluster.others(cluster.controller)
+    if survivor_role == "controller":
+        follower = cluster.controller
+    await create_topic_on(cluster, "t", leader, follower)
+    await cluster.produce("t", b"a", b"b")
+    return (leader, follower) if survivor_role == "leader" else (follower, leader)
+
+
+@pytest.mark.parametrize("role", ["leader", "follower", "controller"])
+@on_cluster(SETTINGS, delay_s=0.001)
+async def test_power_cut_after_the_reassignment_loses_nothing(cluster, monkeypatch, role):
+    survivor, _ = await with_two_records(cluster, role)
+    slow_down_flushes(monkeypatch, survivor)
+
+    assert await reassign(cluster, (survivor,)) is None
+    await wait_for_replicas(cluster, survivor)
+    monkeypatch.undo()
+    await cut_power(cluster, survivor)
+
+    await cluster.produce("t", b"c")
+    assert await cluster.consume("t") == [b"a", b"b", b"c"]
+
+
+@pytest.mark.parametrize("role", ["leader", "follower"])
+@on_cluster(SETTINGS, delay_s=0.001)
+async def test_power_cut_while_the_controller_waits_loses_nothing(cluster, monkeypatch, role):
+    survivor, _ = await with_two_records(cluster, role)
+    slow_down_flushes(monkeypatch, survivor)
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(reassign, cluster, (survivor,))
+        await trio.sleep(0.25)
+        monkeypatch.undo()
+        await cut_power(cluster, survivor)
+
+    await wait_for_replicas(cluster, survivor)
+    await cluster.produce("t", b"c")
+    assert await cluster.consume("t") == [b"a", b"b", b"c"]
+
+
+@pytest.mark.parametrize("fault", ["removed broker hangs", "removed broker dies", "controller changes"])
+@pytest.mark.parametrize("role", ["leader", "follower"])
+@on_cluster(SETTINGS, delay_s=0.001)
+async def test_reassignment_waits_for_the_flush_and_completes_despite_a_fault(
+    cluster, monkeypatch, role, fault
+):
+    survivor, removed = await with_two_records(cluster, role)
+    slow_down_flushes(monkeypatch, survivor)
+    if fault == "removed broker hangs":
+        cluster.pause(removed)
+    elif fault == "removed broker dies":
+        cluster.kill(removed)
+
+    assert await reassign(cluster, (survivor,)) is None
+    if fault == "controller changes":
+        await cluster.elect_controller(removed)
+    await wait_for_replicas(cluster, survivor)
+
+    assert cluster.brokers[survivor].replicas.partition(*KEY).log.flushed_offset == 2
+    if fault == "removed broker hangs":
+        cluster.resume(removed)
+
+
+@pytest.mark.parametrize("role", ["leader", "follower"])
+@on_cluster(SETTINGS, delay_s=0.001)
+async def test_steady_writes_continue_and_do_not_prevent_the_completion(cluster, monkeypatch, role):
+    survivor, _ = await with_two_records(cluster, role)
+    slow_down_flushes(monkeypatch, survivor, seconds=2)
+    results = []
+
+    async def keep_writing():
+        while True:
+            batch = build_batch([Record(0, 0, None, b"v")])
+            results.append((await cluster.send_batch(state(cluster).leader, "t", batch, acks=1)).error_code)
+            await trio.sleep(0.1)
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(keep_writing)
+        assert await reassign(cluster, (survivor,)) is None
+        await wait_for_replicas(cluster, survivor)
+        nursery.cancel_scope.cancel()
+
+    assert results[:15] == [0] * 15
+
+
+@on_cluster(SETTINGS, brokers=4, delay_s=0.001)
+async def test_cancellation_waits_for_the_flush_of_the_original_replica(cluster, monkeypatch):
+    original, added, hung = cluster.others(cluster.controller)
+    await create_topic_on(cluster, "t", original)
+    cluster.pause(hung)
+    assert await reassign(cluster, (added, hung)) is None
+    await cluster.wait_until(lambda: added in state(cluster).isr)
+    await trio.sleep(1)
+    await cluster.produce("t", b"a", b"b")
+    slow_down_flushes(monkeypatch, original)
+
+    assert isinstance(await reassign(cluster, None), SuccessorLags)
+    assert await reassign(cluster, None) is None
+    monkeypatch.undo()
+    cluster.resume(hung)
+    await cut_power(cluster, original)
+
+    await cluster.produce("t", b"c")
+    assert await cluster.consume("t") == [b"a", b"b", b"c"]
+
+
+@on_cluster(SETTINGS, brokers=4, delay_s=0.001)
+async def test_new_replica_flushes_if_the_other_target_replica_is_down(cluster, monkeypatch):
+    old, new, down = cluster.others(cluster.controller)
+    await create_topic_on(cluster, "t", old, down)
+    await cluster.stop(down)
+    await cluster.produce("t", b"a", b"b")
+    slow_down_flushes(monkeypatch, new)
+
+    assert await reassign(cluster, (new, down)) is None
+    await wait_for_replicas(cluster, new, down)
+    monkeypatch.undo()
+    await cut_power(cluster, new)
+    await cluster.start(down)
+
+    await cluster.produce("t", b"c")
+    assert await cluster.consume("t") == [b"a", b"b", b"c"]
+
+
+@on_cluster(SETTINGS, delay_s=0.001)
+async def test_reassignment_that_leaves_two_replicas_flushes_nothing(cluster):
+    await create_topic_on(cluster, "t", 0, 1, 2)
+    await cluster.produce("t", b"a", b"b")
+
+    assert await reassign(cluster, (0, 1)) is None
+
+    assert state(cluster).replicas == (0, 1)
+    assert [cluster.brokers[each].replicas.partition(*KEY).log.flushed_offset for each in (0, 1)] == [0, 0]
+
+
+@pytest.mark.parametrize("interval", [1000, NEVER])
+@on_cluster(SETTINGS, delay_s=0.001)
+async def test_explicit_flush_messages_replaces_the_wait(cluster, interval):
+    survivor, _ = await with_two_records(cluster, "follower")
+    assert not await alter_config(cluster, survivor, TOPIC, "t", "flush.messages", str(interval))
+    await trio.sleep(1)
+
+    assert await reassign(cluster, (survivor,)) is None
+
+    assert state(cluster).replicas == (survivor,)
+
+
+@on_cluster(SETTINGS, delay_s=0.001)
+async def test_broker_that_ignores_the_announcement_does_not_block_the_reassignment(cluster, monkeypatch):
+    """Apache Kafka and pykbroker 1.8.0 skip the tagged field."""
+    survivor, _ = await with_two_records(cluster, "follower")
+    slow_down_flushes(monkeypatch, survivor)
+    monkeypatch.setattr(update_metadata, "tagged_changes", lambda _: [])
+
+    assert await reassign(cluster, (survivor,)) is None
+
+    assert state(cluster).replicas == (survivor,)
