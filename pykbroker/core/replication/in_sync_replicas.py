@@ -45,6 +45,13 @@ class IdleFetches(Protocol):
         """Call `FollowerState.end_idle`, and have the following fetches recorded."""
 
 
+class Stall(NamedTuple):
+    """A follower had made no progress after `progress_ms` when `limit_ms` had passed."""
+
+    progress_ms: int
+    limit_ms: int
+
+
 class FollowerState:
     """The state of one follower, from its fetches. The offsets are -1 until it fetches in this leader epoch.
 
@@ -54,6 +61,7 @@ class FollowerState:
         leader_end: The leader's log end offset at the follower's last fetch.
         progress_ms: When the follower last advanced, or had nothing to fetch.
         has_just_stalled: Its last fetch was the first after `STALL_MS` without progress.
+        last_stall: Its last stall as the successor in a planned leader change (server/partitions/yielding.py).
         idle: Set while the partition is idle in the follower's fetch session. Any change of the partition ends that.
     """
 
@@ -64,6 +72,7 @@ class FollowerState:
         "has_just_stalled",
         "high_watermark",
         "idle",
+        "last_stall",
         "leader_end",
         "log_end_offset",
         "log_start_offset",
@@ -80,6 +89,7 @@ class FollowerState:
         self.leader_end = UNKNOWN
         self.progress_ms = NEVER
         self.has_just_stalled = False
+        self.last_stall: Stall | None = None
         self.idle: IdleFetches | None = None
 
     def end_idle(self, fetched_ms: int) -> None:

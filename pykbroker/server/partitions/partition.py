@@ -86,7 +86,7 @@ from pykbroker.server.partitions.remaining_replica import RemainingAlone
 from pykbroker.server.partitions.replica_options import ReplicaOptions
 from pykbroker.server.partitions.roles import Role
 from pykbroker.server.partitions.waiters import PartitionWaiters
-from pykbroker.server.partitions.yielding import Stall, Yielding
+from pykbroker.server.partitions.yielding import Yielding
 from wire.errors import ErrorCode
 from wire.records.batch import HEADER_SIZE, BatchHeader
 from wire.records.markers import EndMarker, build_marker
@@ -104,8 +104,8 @@ class Partition:
     __slots__ = (  # noqa: RUF023 - in the order of the constructor
         "__weakref__", "topic", "topic_id", "index", "is_internal", "log", "closed", "is_offline",
         "role", "is_leader", "in_doubt", "leader", "leader_epoch", "replicas", "isr", "followers", "high_watermark",
-        "epoch_start_offset", "_uncommitted_bytes", "adding", "_removing", "_remaining_alone", "_yielding", "last_stall",
-        "_acknowledged_end",
+        "epoch_start_offset", "_uncommitted_bytes", "adding", "_removing", "_remaining_alone",
+        "_yielding", "_acknowledged_end",
         "settings", "flush_messages", "_flush_threshold", "is_leader_throttled", "is_follower_throttled",
         "min_isr", "is_under_min_isr", "_logged_isr",
         "waiters", "faults", "flush_status", "broker_id", "clock", "_threads", "options", "_rejected_batches",
@@ -147,7 +147,6 @@ class Partition:
         # At least the size of the batches from the high watermark on.
         self._uncommitted_bytes = UNKNOWN_BYTES
         self._yielding: Yielding | None = None
-        self.last_stall: Stall | None = None
         # The records before this offset may have been acknowledged with acks=1, here or by an earlier leader.
         self._acknowledged_end = 0
 

@@ -33,6 +33,7 @@ from typing import TYPE_CHECKING, NamedTuple, TypeVar
 
 import trio
 
+from pykbroker.core.replication.in_sync_replicas import Stall
 from pykbroker.errors import ApiError
 
 if TYPE_CHECKING:
@@ -59,15 +60,6 @@ class Yielding(NamedTuple):
 
     def has_expired(self, now_ms: int) -> bool:
         return now_ms - self.since_ms >= MAX_YIELD_MS
-
-
-class Stall(NamedTuple):
-    """A successor had made no progress after `progress_ms` when `limit_ms` had passed."""
-
-    successor: int
-    leader_epoch: int
-    progress_ms: int
-    limit_ms: int
 
 
 async def yield_leaderships(
@@ -98,7 +90,7 @@ async def yield_leaderships(
 
 
 def detect_stall(partition: Partition, successor: int) -> bool:
-    """Return whether the successor is stalled, and record a new stall in the partition."""
+    """Return whether the successor is stalled, and record a new stall in its follower state."""
     if partition.followers is None or not partition.count_missing_on(successor):
         return False
     follower = partition.followers.followers.get(successor)
@@ -108,17 +100,14 @@ def detect_stall(partition: Partition, successor: int) -> bool:
     last_progress_ms = max(follower.progress_ms, follower.caught_up_ms)
 
     limit_ms = MAX_STALL_MS
-    earlier = partition.last_stall
-    if earlier is not None and (earlier.successor, earlier.leader_epoch) == (
-        successor,
-        partition.leader_epoch,
-    ):
+    earlier = follower.last_stall
+    if earlier is not None:
         if earlier.progress_ms == last_progress_ms:
             return True
         limit_ms = 2 * earlier.limit_ms
     if partition.clock.monotonic_ms() - last_progress_ms < limit_ms:
         return False
-    partition.last_stall = Stall(successor, partition.leader_epoch, last_progress_ms, limit_ms)
+    follower.last_stall = Stall(last_progress_ms, limit_ms)
     return True
 
 

@@ -10,7 +10,7 @@ from pykbroker.api.handlers import update_metadata
 from pykbroker.errors import ApiError
 from pykbroker.server.controller.planned_changes import RESPONSE_TIMEOUT_S
 from pykbroker.server.partitions.log_flusher import LogFlusher
-from pykbroker.server.partitions.yielding import MAX_STALL_MS, MAX_YIELD_MS, REJECTION_MS
+from pykbroker.server.partitions.yielding import MAX_STALL_MS, MAX_YIELD_MS, REJECTION_MS, detect_stall
 from tests.support.world.admin import create_topic_on
 from tests.support.world.client import batch_of, topic_data
 from tests.support.world.cluster import UNLIMITED_RETENTION
@@ -221,6 +221,26 @@ async def test_successor_that_is_slower_than_the_stall_limit_takes_over(cluster,
 
     await trio.sleep(15)
     assert await cluster.consume("t") == acknowledged
+
+
+@on_cluster(SETTINGS, brokers=4, delay_s=0.001)
+async def test_each_successor_has_its_own_stall_limit(cluster):
+    leader, *successors = cluster.others(cluster.controller)
+    await create_topic_on(cluster, "t", leader, *successors)
+    partition = cluster.brokers[leader].replicas.partition(*KEY)
+
+    async def stall_both():
+        await cluster.produce("t", b"v")
+        for successor in successors:
+            cluster.block_link(leader, successor)
+        assert not await write(cluster, leader)
+        await trio.sleep(MAX_STALL_MS / 1000 + 1)
+        stalled = [detect_stall(partition, successor) for successor in successors]
+        cluster.heal()
+        return stalled
+
+    assert await stall_both() == [True, True]
+    assert await stall_both() == [False, False]
 
 
 @on_cluster(SETTINGS, delay_s=0.001)
