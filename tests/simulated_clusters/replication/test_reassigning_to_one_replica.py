@@ -5,10 +5,10 @@ import trio
 
 from pykbroker.api.handlers import update_metadata
 from pykbroker.config.topic_settings import NEVER
-from pykbroker.server.controller.planned_changes import SuccessorLags
+from pykbroker.server.controller.planned_changes import RESPONSE_TIMEOUT_S, SuccessorLags
 from pykbroker.server.partitions.log_flusher import LogFlusher
 from tests.support.world.admin import TOPIC, alter_config, create_topic_on
-from tests.support.world.cluster import UNLIMITED_RETENTION
+from tests.support.world.cluster import UNLIMITED_RETENTION, host_name
 from tests.support.world.decorators import on_cluster
 from wire.records.record import Record, build_batch
 
@@ -204,3 +204,14 @@ async def test_broker_that_ignores_the_announcement_does_not_block_the_reassignm
     assert await reassign(cluster, (survivor,)) is None
 
     assert state(cluster).replicas == (survivor,)
+
+
+@on_cluster(SETTINGS, delay_s=0.001)
+async def test_replica_that_is_far_from_the_controller_gets_the_time_to_confirm(cluster):
+    survivor, _ = await with_two_records(cluster, "leader")
+    slow_link = host_name(cluster.controller), host_name(survivor)
+    cluster.world.network.delay = lambda *link: RESPONSE_TIMEOUT_S + 0.1 if link == slow_link else 0.001
+
+    assert await reassign(cluster, (survivor,)) is None
+
+    await wait_for_replicas(cluster, survivor)
