@@ -600,11 +600,16 @@ class Partition:
             self._flush_threshold = self.flush_messages
         self._request_due_flush()
 
-    def prepare_to_remain_alone(self, leader_epoch: int) -> None:
-        """Flush like an only replica in this leader epoch, which the controller is about to end (remaining_replica.py)."""
-        if self._remaining_alone is None or self._remaining_alone.leader_epoch < leader_epoch:
-            self._remaining_alone = RemainingAlone(leader_epoch, self.log_end_offset)
-            self._update_flush_threshold()
+    def prepare_to_remain_alone(self, leader_epoch: int) -> bool:
+        """Flush like an only replica in this leader epoch, which the controller is about to end (remaining_replica.py).
+
+        Return whether this is the first such announcement for the epoch.
+        """
+        if self._remaining_alone is not None and self._remaining_alone.leader_epoch >= leader_epoch:
+            return False
+        self._remaining_alone = RemainingAlone(leader_epoch, self.log_end_offset)
+        self._update_flush_threshold()
+        return True
 
     def count_unflushed_backlog(self) -> int:
         """Return how many of the records from before `prepare_to_remain_alone` still wait for a required flush."""

@@ -9,6 +9,9 @@ announces the change to it (controller/planned_changes.py), whether it leads or 
 2. It reports the change as not safe until it has flushed the records before the recorded offset. Later records need no
    wait, because they are not committed before their flush. So steady writes cannot delay the change forever.
 
+The controller holds its lock until it has the response, and repeats its announcement for as long as the flush takes. So
+only the first response waits for the flush. Otherwise one hanging disk would keep delaying the whole cluster's elections.
+
 Where an only replica would not flush either, as with an explicit `flush.messages`, the change is safe at once.
 
 Example: brokers 1 and 2 have the committed offsets up to 109, and the replication factor is lowered to keep only broker 2.
@@ -28,7 +31,7 @@ if TYPE_CHECKING:
     from pykbroker.server.partitions.partition import Partition
     from pykbroker.server.peers.planned_change_tag import PlannedChange
 
-FLUSH_TIMEOUT_S = 0.5  # The controller holds its lock meanwhile.
+FLUSH_TIMEOUT_S = 0.5
 
 
 class RemainingAlone(NamedTuple):
@@ -48,6 +51,7 @@ async def flush_remaining_replicas(
     """Make these replicas flush, and return the changes that are still not safe after a short wait."""
     partitions = {}
     unavailable = []
+    new_changes = []
     for change in changes:
         try:
             partition = find_partition(change.topic_id, change.partition)
@@ -55,10 +59,13 @@ async def flush_remaining_replicas(
             unavailable.append(change)
             continue
         if partition.leader_epoch <= change.leader_epoch:
-            partition.prepare_to_remain_alone(change.leader_epoch)
             partitions[change] = partition
+            is_new = partition.prepare_to_remain_alone(change.leader_epoch)
+            if is_new:
+                new_changes.append(change)
 
-    unflushed = await wait_until_replicated(
-        partitions, lambda change: partitions[change].count_unflushed_backlog(), FLUSH_TIMEOUT_S
+    await wait_until_replicated(
+        new_changes, lambda change: partitions[change].count_unflushed_backlog(), FLUSH_TIMEOUT_S
     )
+    unflushed = [change for change, partition in partitions.items() if partition.count_unflushed_backlog()]
     return unavailable + unflushed

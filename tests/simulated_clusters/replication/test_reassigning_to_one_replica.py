@@ -7,6 +7,7 @@ from pykbroker.api.handlers import update_metadata
 from pykbroker.config.topic_settings import NEVER
 from pykbroker.server.controller.planned_changes import RESPONSE_TIMEOUT_S, SuccessorLags
 from pykbroker.server.partitions.log_flusher import LogFlusher
+from pykbroker.server.partitions.remaining_replica import FLUSH_TIMEOUT_S
 from tests.support.world.admin import TOPIC, alter_config, create_topic_on
 from tests.support.world.cluster import UNLIMITED_RETENTION, host_name
 from tests.support.world.decorators import on_cluster
@@ -130,6 +131,23 @@ async def test_steady_writes_continue_and_do_not_prevent_the_completion(cluster,
         nursery.cancel_scope.cancel()
 
     assert results[:15] == [0] * 15
+
+
+@pytest.mark.parametrize("role", ["leader", "follower", "controller"])
+@on_cluster(SETTINGS, delay_s=0.001)
+async def test_slow_flush_does_not_keep_blocking_the_controller(cluster, monkeypatch, role):
+    survivor, removed = await with_two_records(cluster, role)
+    slow_down_flushes(monkeypatch, survivor)
+    assert await reassign(cluster, (survivor,)) is None
+
+    # Each of these requests tries to complete the reassignment. The time is virtual.
+    for _ in range(10):
+        with trio.fail_after(FLUSH_TIMEOUT_S / 2):
+            assert await reassign(cluster, (survivor,)) is None
+        await trio.sleep(0.2)
+
+    assert state(cluster).removing == (removed,)
+    await wait_for_replicas(cluster, survivor)
 
 
 @on_cluster(SETTINGS, brokers=4, delay_s=0.001)
