@@ -25,6 +25,7 @@ from tests.support.world.controller_listener import (
 from tests.support.world.voters import VotingCluster, on_voting_cluster, voter_settings
 from zk.data import KeeperState
 from zk.ensemble import packets
+from zk.ensemble.identity import PeerIdentity
 
 AUTHORITY, OTHER_CA = (trustme.CA(key_type=trustme.KeyType.ECDSA) for _ in range(2))
 AUTHORIZER = {
@@ -93,12 +94,12 @@ async def test_unauthenticated_peer_gets_no_response(
     assert not await can_read_metadata(nodes, {})
     node = nodes.quorum_leader or 0
     other = (node + 1) % 3 + 1
-    identity = '{"server_id":%d,"node_id":%d,"voters":[0,1,2],"cluster_id":null}' % (other, other - 1)  # noqa: UP031
+    identity = PeerIdentity(other, other - 1, voters=(0, 1, 2), cluster_id=None).encode()
     requests = [b"srvr"]
     if len(ids) > 1:
         requests += [
             packets.pack_greeting(other, "a:1", identity),
-            packets.pack(packets.follower_info(other, 0)),
+            packets.pack(packets.follower_info(other, 0).with_attribute(packets.IDENTITY, identity)),
         ]
     for data in requests:
         assert not await gets_response(nodes, {}, node, data)
