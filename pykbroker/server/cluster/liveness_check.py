@@ -40,9 +40,8 @@ class LivenessCheck:
     def __init__(self, image: ClusterImage, connect: Connect, open_connection: Connect) -> None:
         """`image` is that of this broker, which is the controller. `open_connection` returns one to borrow, if any."""
         self.confirmed = frozenset({image.controller_id})
-        self.needed_s: Mapping[int, float] = (
-            EMPTY_MAP  # The additional time that the probe gave slow brokers.
-        )
+        # The additional time that the probe gave slow brokers.
+        self.needed_s: Mapping[int, float] = EMPTY_MAP
         self._image = image
         self._connect = connect
         self._open_connection = open_connection
