@@ -71,7 +71,8 @@ def lag(
                 report_unknown_lags(lags, is_fatal=not follow)
                 if max_age_ms is not None:
                     require_max_age(lags, max_age_ms)
-            previous, last_error = rows, ""
+            previous = rows
+            last_error = ""
         except BrokerUnavailable as error:  # A broker may be restarting.
             if not follow or previous is None:
                 raise
@@ -172,10 +173,8 @@ def print_lags(lags: GroupLags, output: str) -> None:
         warn_about_lost_records(group.name, [each.lag for each in partitions])
         for topic, of_topic in by_topic(partitions).items():
             if uncommitted := [each for each in of_topic if each.lag and each.committed is None]:
-                count, them = (
-                    pluralize(len(uncommitted), "partition"),
-                    "that partition" if len(uncommitted) == 1 else "those partitions",
-                )
+                count = pluralize(len(uncommitted), "partition")
+                them = "that partition" if len(uncommitted) == 1 else "those partitions"
                 warning = UNCOMMITTED_WARNING.format(count=count, topic=topic, them=them)
                 print_notice(f"Group {escape_line(group.name)} {warning}")
     if not rows and output == "table":

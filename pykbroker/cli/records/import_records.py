@@ -158,8 +158,11 @@ def write_chunks(
 
     `imported` is the number of the file's records in each partition, or None when appending.
     """
-    aborted, has_new_offsets, had_append_time = 0, False, False
-    can_resume, ends = imported is not None, Counter(imported)
+    aborted = 0
+    has_new_offsets = False
+    had_append_time = False
+    can_resume = imported is not None
+    ends = Counter(imported)
     try:
         with Progress() as progress:
             for number, chunk in chunks:

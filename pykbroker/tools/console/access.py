@@ -41,6 +41,7 @@ def list_users(cluster: Cluster, params: Params) -> Any:
 
 
 def page_of(rows: list[dict[str, Any]], params: Params, *searched: str) -> Any:
-    search, start = params.text("search", "").lower(), params.number("from", 0)
+    search = params.text("search", "").lower()
+    start = params.number("from", 0)
     matching = [row for row in rows if any(search in row[field].lower() for field in searched)]
     return {"all": len(rows), "fitting": len(matching), "from": start, "rows": matching[start:][:MAX_ROWS]}

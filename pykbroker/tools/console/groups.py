@@ -39,7 +39,8 @@ GroupResult = tuple[Group, list[PartitionLag]] | CommandError
 
 def list_groups(cluster: Cluster, params: Params) -> Any:
     """List the groups whose name contains `search`, starting at index `from`."""
-    search, start = params.text("search", "").lower(), params.number("from", 0)
+    search = params.text("search", "").lower()
+    start = params.number("from", 0)
     is_incomplete = lacks_coordinator(cluster)
     listed = list_all_groups(cluster)
     matching = [row for row in listed if search in row.name.lower()]

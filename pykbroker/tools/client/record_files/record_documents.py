@@ -180,7 +180,9 @@ def decode_fields(document: Document, state: ImportState) -> None:
     headers = fields.get("headers")
     encoding = state.encodings.get("headers", DETECTED_TEXT)
     is_declared_text = TEXT in (encoding, state.encodings.get("value"))
-    for header in headers if isinstance(headers, list) else ():
+    if not isinstance(headers, list):
+        return
+    for header in headers:
         cell = header.get("value") if isinstance(header, dict) else None
         if isinstance(cell, str) and encoding in DECODERS:
             header["value"] = decode_cell("header", cell, encoding)

@@ -181,8 +181,9 @@ def map_floats(value: Json, convert: Callable[[float], Any]) -> Json:
     if not isinstance(value, dict | list):
         return value
     copy = value.copy()
+    keys = value if isinstance(value, dict) else range(len(value))
     # A comprehension would need another frame.
-    for key in value if isinstance(value, dict) else range(len(value)):
+    for key in keys:
         copy[key] = map_floats(value[key], convert)
     return copy
 
