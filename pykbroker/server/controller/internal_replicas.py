@@ -8,10 +8,11 @@ reassignment, or a metadata recovery, also under an earlier version or Apache Ka
 overrides an operator. The mark is not in the metadata image.
 
 The topics for transactions and share groups get `min.insync.replicas=1` with fewer than three replicas, so that they work
-while a broker is down. The controller raises it to Kafka's 2 when such a topic has grown to three replicas, whoever started
-that. It waits until the new replicas are in sync, because all writes would fail while they copy the log. Every broker
-remembers which topics it has seen with fewer replicas (`awaiting_min_isr`), so the next controller can finish this. A topic
-that has always had three replicas keeps its value, and so does one whose value an operator lowers afterwards.
+while a broker is down. The controller raises it to Kafka's 2 when such a topic has grown to three replicas, even if an
+operator added them. It waits until the new replicas are in sync, because all writes would fail while they copy the log.
+Every broker remembers which topics it has seen with fewer replicas (`awaiting_min_isr`), so the next controller can
+finish this. A topic that has always had three replicas keeps its value, and so does one whose value an
+operator lowers afterwards.
 """
 
 from __future__ import annotations

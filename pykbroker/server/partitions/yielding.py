@@ -10,7 +10,7 @@ For an election or a reassignment, the controller requests it (controller/planne
 2. If it still leads then, the change is slow or has failed, and the leader cannot know which. So it accepts these writes
    again, but acknowledges them only when they are committed, which is safe in both cases.
 3. It stops yielding in a later leader epoch, or after MAX_YIELD_MS. The controller sends no request for that, so a
-   controller that dies leaves no leader behind that rejects writes.
+   leader does not keep rejecting writes after its controller has died.
 
 A successor that lacks acknowledged records, and has fetched none for MAX_STALL_MS, is *stalled*. It may stay in the ISR for
 `replica.lag.time.max.ms`, and writes must not wait that long. So the leader does not yield to it, and reports the change as
