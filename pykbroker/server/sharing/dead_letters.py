@@ -2,14 +2,16 @@
 
 Each record that was rejected or reached the delivery count limit becomes a new record, whose headers identify the
 original. The key and value are copied if the group enables that. The original stays in the ARCHIVING state until the
-write completes, and the next leader resumes the work, so a dead letter may be duplicated. If the write still fails
-after several attempts, the original is archived without a dead letter.
+write completes, and the next leader resumes the work, so a dead letter may be duplicated. It also stays there while the
+topic is unavailable. Only after an error that waiting cannot fix, such as a topic that accepts no dead letters, is it
+archived without one, because its group would otherwise stop forever.
 
 Kafka counterpart: ShareGroupDLQStateManager.
 """
 
 from __future__ import annotations
 
+import logging
 from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping, Sequence
 from contextlib import aclosing, suppress
 from typing import NamedTuple
@@ -36,6 +38,8 @@ from wire.records.compression import DEFAULT_LIMIT
 from wire.records.parsing import decode_records
 from wire.records.record import Record, build_batch, decompress_records
 
+logger = logging.getLogger(__name__)
+
 ENABLE_SETTING = "errors.deadletterqueue.group.enable"
 PRODUCE = PeerRequest(ProduceRequest, ProduceResponse, 9)
 BACKOFFS_S = (1, 2, 4, 8)
@@ -47,6 +51,10 @@ REJECTED_MESSAGE = b"Offset rejected by client."
 DELIVERY_LIMIT_MESSAGE = b"Offset delivery count exceeded the threshold."
 
 Content = tuple[bytes | None, bytes | None]  # The key and value.
+
+
+class TopicUnavailableError(Exception):
+    """The dead-letter topic has rejected several attempts, but a later one can succeed."""
 
 
 class DeadLetterWriter(NamedTuple):
@@ -66,30 +74,43 @@ class DeadLetterWriter(NamedTuple):
         source: Partition,
         dead_letters: Sequence[DeadLetterBatch],
     ) -> None:
-        """Write a dead letter for each record. Raise ApiError or OSError on failure.
+        """Write a dead letter for each record. One that is too large for the topic gets no key and no value.
 
-        A batch that is too large is skipped, and its error is raised after the others are written.
+        Raises:
+            TopicUnavailableError: The caller should try again.
+            ApiError: The topic accepts no dead letters.
+            OSError: The originals cannot be read.
         """
-        too_large = None
+        name = settings.dead_letter_topic
         async with aclosing(self._batches(group_id, settings, source, dead_letters)) as batches:
-            async for batch in batches:
+            async for records in batches:
                 try:
-                    await self._append_with_retries(settings.dead_letter_topic, source.index, batch)
+                    await self._append_with_retries(name, source.index, records)
                 except ApiError as error:
                     if error.code is not ErrorCode.MESSAGE_TOO_LARGE:
                         raise
-                    too_large = error
-        if too_large is not None:
-            raise too_large
+                    logger.warning(
+                        "Share group %s is writing a record of %s to the dead-letter topic %s without its key"
+                        " and value: %s",
+                        group_id,
+                        source,
+                        name,
+                        error,
+                    )
+                    without_contents = [record._replace(key=None, value=None) for record in records]
+                    await self._append_with_retries(name, source.index, without_contents)
 
-    async def _append_with_retries(self, name: str, source_index: int, batch: bytes) -> None:
+    async def _append_with_retries(self, name: str, source_index: int, records: Sequence[Record]) -> None:
+        batch = build_batch(records)
         for backoff_s in (*BACKOFFS_S, None):
             try:
                 await self._append(name, source_index, batch)
                 return
             except (ApiError, OSError) as error:
-                if backoff_s is None or (isinstance(error, ApiError) and not error.code.retriable):
+                if isinstance(error, ApiError) and not error.code.retriable:
                     raise
+                if backoff_s is None:
+                    raise TopicUnavailableError(error) from error
             await trio.sleep(backoff_s)
 
     async def _get_or_create_topic(self, name: str) -> TopicImage:
@@ -146,7 +167,7 @@ class DeadLetterWriter(NamedTuple):
         settings: ShareSettings,
         source: Partition,
         dead_letters: Sequence[DeadLetterBatch],
-    ) -> AsyncGenerator[bytes, None]:
+    ) -> AsyncGenerator[list[Record], None]:
         """Yield the dead letters in batches that fit the topic's size limit."""
         now_ms = self.clock.now_ms()
         size = 0
@@ -181,13 +202,13 @@ class DeadLetterWriter(NamedTuple):
                     + sum(len(text) for _, text in headers)
                 )
                 if records and (size + record_bytes > max_bytes or len(records) >= MAX_BATCH_RECORDS):
-                    yield build_batch(records)
+                    yield records
                     records = []
                     size = 0
                 records.append(Record(0, now_ms, key, value, headers))
                 size += record_bytes
         if records:
-            yield build_batch(records)
+            yield records
 
     async def _read_contents(
         self, source: Partition, first: int, last: int

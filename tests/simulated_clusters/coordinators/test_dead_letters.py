@@ -101,14 +101,27 @@ def test_rejected_and_overdelivered_records_become_dead_letters(copies: str) -> 
     run_with_faults(main)
 
 
-def test_oversized_dead_letter_does_not_block_others(caplog: pytest.LogCaptureFixture) -> None:
+def test_oversized_dead_letter_has_only_its_position(caplog: pytest.LogCaptureFixture) -> None:
     async def main(target: BrokerWithFaults) -> None:
         settings = {"errors.deadletterqueue.group.enable": "true", "max.message.bytes": "1000"}
         await create_topic(target.broker, "dlq.g", 1, settings)
         await prepare(target, "true", b"x" * 300, b"x" * 2000, b"x" * 301, b"x" * 302)
         async with await target.connect("member") as client:
             await fetch_and_acknowledge(client, [REJECT])
-        assert [len(each.value or b"") for each in await wait_for_dead_letters(target, 3)] == [300, 301, 302]
+        found = await wait_for_dead_letters(target, 4)
+        assert [len(each.value or b"") for each in found] == [300, 0, 301, 302]
+        assert dict(found[1].headers or ())["__dlq.errors.offset"] == b"1"
+        assert "a record of orders-0 to the dead-letter topic dlq.g without its key and value" in caplog.text
+
+    run_with_faults(main)
+
+
+def test_record_is_archived_if_the_topic_accepts_no_dead_letters(caplog: pytest.LogCaptureFixture) -> None:
+    async def main(target: BrokerWithFaults) -> None:
+        await create_topic(target.broker, "dlq.g", 1, {})
+        await prepare(target, "true", b"a")
+        async with await target.connect("member") as client:
+            await fetch_and_acknowledge(client, [REJECT])
         with trio.fail_after(10):
             while "group g is archiving records of orders-0 from offset 0" not in caplog.text:  # noqa: ASYNC110 - no event to wait for
                 await trio.sleep(0.1)

@@ -124,8 +124,8 @@ async def test_member_makes_progress_with_a_max_wait_below_the_coordinator_laten
     assert found[0][0] == 0
 
 
-@on_cluster(SETTINGS)
-async def test_dead_letters_go_to_the_leader_of_their_topic(cluster: Cluster) -> None:
+async def prepare_dead_letter(cluster: Cluster) -> ShareMember:
+    """Give the group a record on broker 0, and a dead-letter topic on broker 1."""
     enabled = [CreatableTopicConfig(name="errors.deadletterqueue.group.enable", value="true")]
     for name, broker_id, configs in (("t", 0, []), ("dlq.g", 1, enabled)):
         assignments = [CreatableReplicaAssignment(partition_index=0, broker_ids=[broker_id])]
@@ -140,11 +140,37 @@ async def test_dead_letters_go_to_the_leader_of_their_topic(cluster: Cluster) ->
     await cluster.produce("t", b"a")
     member = ShareMember(cluster)
     await member.join()
-    await member.poll((0, 0, REJECT))
+    return member
+
+
+async def wait_for_dead_letters(cluster: Cluster) -> list[bytes | None]:
+    """Return the offsets of the originals."""
     with trio.fail_after(30):
         while not (found := await records(cluster.brokers[1], "dlq.g", False)):  # noqa: ASYNC110 - no event to wait for
             await trio.sleep(0.1)
-    assert dict(found[0].headers or ())["__dlq.errors.offset"] == b"0"
+    return [dict(each.headers or ())["__dlq.errors.offset"] for each in found]
+
+
+@on_cluster(SETTINGS)
+async def test_dead_letters_go_to_the_leader_of_their_topic(cluster: Cluster) -> None:
+    member = await prepare_dead_letter(cluster)
+    await member.poll((0, 0, REJECT))
+    assert await wait_for_dead_letters(cluster) == [b"0"]
+
+
+@on_cluster(SETTINGS)
+async def test_dead_letter_waits_while_its_topic_is_offline(cluster: Cluster) -> None:
+    member = await prepare_dead_letter(cluster)
+    cluster.kill(1)
+    await member.poll((0, 0, REJECT))
+    await trio.sleep(120)
+
+    await cluster.produce("t", b"b")
+    assert await member.poll((1, 1, ACCEPT)) == [(1, 1)]
+
+    await cluster.start(1)
+    await cluster.leader("dlq.g")
+    assert await wait_for_dead_letters(cluster) == [b"0"]
 
 
 async def elect_uncleanly(cluster: Cluster, accepted: tuple[int, int]) -> ShareMember:
