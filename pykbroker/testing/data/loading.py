@@ -20,16 +20,17 @@ from pykbroker.testing.data import contents
 from pykbroker.testing.data.record_form import RecordForm, partition_of_key
 from pykbroker.testing.data.reset import set_topic_config
 from pykbroker.tools.client.errors import CommandError, print_notice
-from pykbroker.tools.client.record_chunks import RecordChunk
+from pykbroker.tools.client.record_chunks import RecordChunk, to_chunks
 from pykbroker.tools.client.record_files.import_options import ImportOptions
 from pykbroker.tools.client.record_files.import_source import read_source, spark_parts
 from pykbroker.tools.client.record_files.import_state import ImportState, MixedTopics
-from pykbroker.tools.client.record_files.partitioning import assign_partitions
+from pykbroker.tools.client.record_files.partitioning import MissingPartition, assign_partitions
 from pykbroker.tools.client.record_files.segment_files import LOG_DIRECTORY, segments_in
 
 if TYPE_CHECKING:
     from pykbroker.assembly.broker import Broker as Server
     from pykbroker.testing.data.record_methods import RecordMethods
+    from wire.records.record import Record
 
 RECORD_FILE = re.compile(r"(.+)\.(?:jsonl?|ndjson|csv|tsv|txt|parquet)", re.IGNORECASE)
 NOT_DATA = re.compile(r"[._].*|README.*", re.IGNORECASE)
@@ -119,7 +120,7 @@ def write_records(api: RecordMethods, records: TopicRecords) -> None:
         for partition, chunk in assign_partitions(records.chunks, topic.partitions, False, name, choose):
             api._leader(name, partition).run(contents.append, name, partition, chunk.decode())
     except BaseException:
-        # Otherwise the next startup with this data directory would take the topic for loaded.
+        # The corrected file may need other partitions, or begin with other records.
         if is_new:
             api.delete_topic(name)
         raise
@@ -207,30 +208,69 @@ def folder_topics(folder: str) -> Iterator[tuple[str, str]]:
 
 
 def load_at_startup(api: RecordMethods, topics: Sequence[TopicRecords], is_persistent: bool) -> None:
-    """Write the records of --records. With a data directory, skip the topics that have records. Raise StartError."""
+    """Write the records of --records. Raise StartError.
+
+    With a data directory, a topic that has records is skipped, unless an earlier load has stopped halfway.
+    """
     for records in topics:
         try:
-            if is_persistent and (stored := count_stored(api, records.topic)):
+            offsets = stored_offsets(api, records.topic) if is_persistent else []
+            stored = sum(map(len, offsets))
+            if not stored:
+                write_records(api, records)
+            elif rest := unloaded_chunks(api, records, offsets):
+                write_records(api, records._replace(chunks=rest))
+                print_notice(
+                    f"--records: {records.topic} had {stored} of its {records.size} records; loaded the others"
+                )
+            else:
                 print_notice(
                     f"--records: not loading {records.topic} ({pluralize(records.size, 'record')}), because the topic"
                     f" already has {stored}; delete the topic to load it at the next startup"
                 )
-            else:
-                write_records(api, records)
         except (ApiError, CommandError) as error:
             raise StartError(f"--records: cannot load {records.topic}: {error}", ExitCode.DATAERR) from None
 
 
-def count_stored(api: RecordMethods, name: str) -> int:
-    """Return the number of offsets that a topic's logs span, which is 0 for a missing topic."""
+def unloaded_chunks(api: RecordMethods, records: TopicRecords, offsets: Sequence[range]) -> list[RecordChunk]:
+    """Return what a topic lacks if each partition has exactly the first of its records, and otherwise nothing."""
+    has_deletions = any(each.start > 0 for each in offsets)
+    if has_deletions or sum(map(len, offsets)) >= records.size:
+        return []
 
-    async def span(server: Server, index: int) -> int:
+    expected: list[list[Record]] = [[] for _ in offsets]
+    choose = partial(partition_of_key, records.partitioner)
+    try:
+        for partition, chunk in assign_partitions(records.chunks, len(offsets), False, records.topic, choose):
+            expected[partition] += chunk.decode()
+    except MissingPartition:
+        return []
+
+    # Timestamps are not compared, because a record without one in its file gets the time of the startup.
+    found: list[list[object]] = [[] for _ in offsets]
+    for stored in api.records(records.topic):
+        found[stored.partition].append((stored.key, stored.value, tuple(stored.headers)))
+
+    rest: dict[int | None, list[Record]] = {}
+    for partition, wanted in enumerate(expected):
+        count = len(offsets[partition])
+        if found[partition] != [(each.key, each.value, tuple(each.headers)) for each in wanted[:count]]:
+            return []
+        if count < len(wanted):
+            rest[partition] = wanted[count:]
+    return list(to_chunks(rest, ()))
+
+
+def stored_offsets(api: RecordMethods, name: str) -> list[range]:
+    """Return the offsets that each partition's log spans. A missing topic has no partitions."""
+
+    async def span(server: Server, index: int) -> range:
         partition = contents.led_partition(server, name, index)
-        return partition.high_watermark - partition.log_start_offset
+        return range(partition.log_start_offset, partition.high_watermark)
 
-    def span_on_leader(index: int) -> int:
+    def span_on_leader(index: int) -> range:
         return api._router.ask(api._router.leader(name, index), span, index)
 
     topic = api.topics.get(name)
     indexes = range(0 if topic is None else topic.partitions)
-    return sum(api._router.retry(partial(span_on_leader, index)) for index in indexes)
+    return [api._router.retry(partial(span_on_leader, index)) for index in indexes]

@@ -138,6 +138,30 @@ def test_only_a_stored_topic_with_records_is_skipped(broker, tmp_path, capsys):
     assert values(broker) == [b"a", b"a"]
 
 
+def test_next_startup_completes_a_load_that_stopped_halfway(broker, tmp_path):
+    def load(last_value):
+        first = {"value": "a", "partition": 0, "headers": [{"name": "source", "value": "shop"}]}
+        path = write(tmp_path / "orders.jsonl", first, {"value": last_value, "partition": 1})
+        load_option(broker, path, is_persistent=True)
+
+    broker.create_topic("orders", 2, config={"max.message.bytes": 200})
+    for _ in range(2):
+        with pytest.raises(StartError, match="cannot load orders"):
+            load("b" * 300)
+        assert values(broker) == [b"a"]
+    for _ in range(2):
+        load("b")
+        assert values(broker) == [b"a", b"b"]
+
+
+@pytest.mark.parametrize(("stored", "expected"), [("ab", "abc"), ("b", "b"), ("ax", "ax")])
+def test_only_a_topic_with_the_start_of_its_file_gets_the_rest(broker, tmp_path, stored, expected):
+    broker.produce("orders", *stored)
+    path = write(tmp_path / "orders.jsonl", *({"value": each} for each in "abc"))
+    load_option(broker, path, is_persistent=True)
+    assert values(broker) == [each.encode() for each in expected]
+
+
 @pytest.mark.parametrize(
     ("option", "reason", "exit_code"),
     [
