@@ -311,6 +311,18 @@ def test_health_follows_readiness_and_the_check(
     assert re.search("healthy without its health check.*some-probe", caplog.text)
 
 
+@pytest.mark.parametrize(
+    ("check", "expected"), [("some-probe && {create}", "unhealthy"), ("{create} && some-probe", "healthy")]
+)
+def test_health_check_fails_if_it_must_skip_a_setup_command(
+    client: DockerClient, check: str, expected: str
+) -> None:
+    create = "kafka-topics --bootstrap-server localhost:9092 --create --if-not-exists --topic orders"
+    container = start(client, APACHE, healthcheck={"test": check.format(create=create)})
+    eventually(lambda: state(container)["Health"]["Status"] != "starting")
+    assert state(container)["Health"]["Status"] == expected
+
+
 def test_redpanda_admin_port_creates_users_for_superusers_only(
     session: Session, client: DockerClient
 ) -> None:

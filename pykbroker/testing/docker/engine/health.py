@@ -11,7 +11,9 @@ from typing import TYPE_CHECKING
 
 from pykbroker.base.machine.daemon_thread import DaemonThread
 from pykbroker.base.program_log import get_logger
+from pykbroker.testing.docker.containers.planning.setup_commands import changes_in
 from pykbroker.testing.docker.containers.programs import execute
+from pykbroker.testing.docker.containers.shell.system import Abort
 from pykbroker.testing.docker.engine.config import HealthCheck
 
 if TYPE_CHECKING:
@@ -49,7 +51,7 @@ def checking_health(container: Container) -> Iterator[None]:
 def _check(container: Container, check: HealthCheck, stop: threading.Event) -> None:
     deadline = time.monotonic() + check.failing_s
     argv = ["timeout", f"{check.timeout_s:f}", *check.argv]
-    refusals: list[str] = []
+    refusals: list[Abort] = []
     while True:
         output: deque[int] = deque(maxlen=MAX_OUTPUT_BYTES)
         network = container.reachable_endpoints
@@ -66,8 +68,14 @@ def _check(container: Container, check: HealthCheck, stop: threading.Event) -> N
         text = bytes(output).decode(errors="replace")
         if stop.is_set():
             return
-        for reason in refusals:
-            notice = f"reporting it as healthy without its health check: {reason}"
+        for refusal in refusals:
+            # A check that only reads can be left out, because the servers are ready. One that sets them up cannot.
+            if changes := changes_in(refusal.skipped):
+                message = f"{refusal}; its commands for {changes[0]} were not applied"
+                logger.warning("%s: its health check failed: %s", container.name, message)
+                container.set_health("unhealthy", message)
+                return
+            notice = f"reporting it as healthy without its health check: {refusal}"
             logger.warning("%s: %s", container.name, notice)
             container.report_unmet(notice)
         if status == 0 or refusals:

@@ -17,7 +17,7 @@ from pykbroker.testing.docker.containers.planning.start_command import StartComm
 from pykbroker.testing.docker.containers.programs import Endpoint, execute
 from pykbroker.testing.docker.containers.programs.endpoints import STARTING
 from pykbroker.testing.docker.containers.service import Service
-from pykbroker.testing.docker.containers.shell.system import quoted
+from pykbroker.testing.docker.containers.shell.system import Abort, quoted
 from pykbroker.testing.docker.containers.spec import errors_of_service
 from pykbroker.testing.docker.engine.health import checking_health
 from pykbroker.testing.docker.engine.output import STDERR, STDOUT
@@ -147,7 +147,8 @@ class ServiceProcess(Process):
             )
         return None if self.stopping.is_set() else status
 
-    def _on_refusal(self, reason: str) -> None:
+    def _on_refusal(self, error: Abort) -> None:
+        reason = str(error)
         self.refusal = reason
         logger.warning("%s: its command failed: %s", self.container.name, reason)
         self.container.report_unmet(f"its command failed: {reason}")

@@ -40,7 +40,7 @@ def execute(
     environment: Mapping[str, str] = {},
     directory: str | None = None,
     stop: Event | None = None,
-    on_refusal: Callable[[str], object] = lambda reason: None,
+    on_refusal: Callable[[Abort], object] = lambda error: None,
     on_wait: Callable[[], object] = lambda: None,
 ) -> int:
     """Run a command until it ends, and return its exit status.
@@ -51,7 +51,7 @@ def execute(
     Args:
         environment: Variables in addition to those of the service.
         stop: Another thread can set it to kill the command.
-        on_refusal: Called with that message.
+        on_refusal: Called with the error that has that message.
         on_wait: Called whenever the script sleeps or has run a tool. It can block to pause the script.
     """
     system = _LiveSystem(service, service.files, network, stop)
@@ -67,7 +67,7 @@ def execute(
     except Abort as error:
         if not system.stop.is_set():
             streams.stderr(f"{error}\n" if str(error).startswith("pykbroker") else f"pykbroker: {error}\n")
-            on_refusal(str(error))
+            on_refusal(error)
             return NOT_FOUND
     return KILLED
 
@@ -89,7 +89,9 @@ class _LiveSystem(ContainerSystem):
     on_wait: Callable[[], object]
 
     def on_unsupported(self, error: Unsupported, streams: Streams) -> int:
-        raise Abort(str(error))
+        abort = Abort(str(error))
+        abort.skipped = error.skipped
+        raise abort
 
     def run_tool(self, tool: Tool, call: Call) -> int:
         status = tool(self, call)
