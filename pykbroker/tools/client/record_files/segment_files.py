@@ -46,6 +46,7 @@ from wire.records.visible import legacy_batches
 
 SEGMENT_BYTES = 1 << 30
 SEGMENT = re.compile(r"[0-9]{20}\.log")
+ZERO_CHECK_BYTES = 1024 * 1024
 LOG_DIRECTORY = re.compile(r"(.+)-([0-9]+)")
 
 
@@ -196,6 +197,13 @@ def stored_batches(path: str, length: int | None = None) -> Iterator[bytes]:
             yield head + file.read(size - len(head))
             position += size
             remaining -= size
+
+        # Zeros that are followed by data are a damaged batch, and hide the later ones.
+        file.seek(position)
+        while remaining and (block := file.read(min(remaining, ZERO_CHECK_BYTES))):
+            if block.count(0) < len(block):
+                raise CommandError(f"{path}: corrupt at byte {position}: it has zeros instead of a batch")
+            remaining -= len(block)
 
 
 def uncommitted_ranges(segments: list[str]) -> dict[int, list[tuple[int, int]]]:
