@@ -12,7 +12,7 @@ from wire.records.batch import HEADER_SIZE, read_header
 
 
 def index_lines(path: str, sanity_check: bool, verify_only: bool) -> Iterator[str]:
-    """Yield the lines for an index or a snapshot, or raise OSError.
+    """Yield the lines for an index or a snapshot. Raise CommandError or OSError.
 
     `sanity_check` only validates the index itself. `verify_only` only compares an offset index with its segment.
     """
@@ -50,7 +50,10 @@ def index_lines(path: str, sanity_check: bool, verify_only: bool) -> Iterator[st
             rows = [(base + offset, at) for offset, at in zip(index.offsets, index.positions, strict=True)]
             if not verify_only:
                 yield from (f"offset: {offset} position: {at}" for offset, at in rows)
-            yield from mismatches(path, f"{stem}.log", rows)
+            mismatch_lines = list(mismatches(path, f"{stem}.log", rows))
+            yield from mismatch_lines
+            if verify_only and mismatch_lines:
+                raise CommandError(f"{path}: the index does not match its segment")
 
 
 def base_offset(path: str) -> int:

@@ -11,7 +11,7 @@ from pykbroker.cli.common.options import flag, option
 from pykbroker.cli.common.tables import print_lines
 from pykbroker.cli.kafka_scripts.record_printer import IdleTimeout
 from pykbroker.cli.kafka_scripts.script import ignored_options, script
-from pykbroker.tools.client.errors import CommandError, print_notice
+from pykbroker.tools.client.errors import CommandError
 from pykbroker.tools.client.record_receiver import (
     GroupReceiver,
     RecordSource,
@@ -91,13 +91,13 @@ def kafka_consumer_perf_test(
                 last = now
     finally:
         source.close()
-    if now.count < max_records:
-        print_notice(
-            f"Received only {now.count} of {max_records} messages: no more arrived within {timeout_ms} ms."
-        )
     if not is_detailed:
         times = f"{format_time(begin.time_ms, date_format)}, {format_time(now.time_ms, date_format)}"
         print_lines(f"{times}, {format_stats(begin, now, (joined_ms or now.time_ms) - begin.time_ms)}")
+    if now.count < max_records:
+        raise CommandError(
+            f"Received only {now.count} of {max_records} messages: no more arrived within {timeout_ms} ms."
+        )
 
 
 class Sample(NamedTuple):

@@ -68,6 +68,7 @@ def kafka_dump_log(
     )
     with_content = with_content or topic is not None or key_class is not None or value_class is not None
     dump_options = DumpOptions(with_content, with_records or with_content, only_content, topic, widths)
+    problems = []
     for path in filter(None, map(str.strip, files.split(","))):
         print_lines(f"Dumping {path}")
         try:
@@ -79,8 +80,15 @@ def kafka_dump_log(
                     print_lines(line)
             else:
                 print_lines(f"Ignoring unknown file {path}")
+                problems.append(
+                    f"{path}: its name does not end with .log, .index, .timeindex, .txnindex or .snapshot"
+                )
         except OSError as error:
-            raise CommandError(f"{path}: {error.strerror}") from error
+            problems.append(f"{path}: {error.strerror}")
+        except CommandError as error:
+            problems.append(str(error))
+    if problems:
+        raise CommandError("; ".join(problems))
 
 
 def number_width(option: str, decoder: str | None) -> int | None:
@@ -107,7 +115,9 @@ class DumpOptions(NamedTuple):
 
 
 def dump(path: str, dump_options: DumpOptions, max_bytes: int | None) -> None:
+    """Print all batches of a segment, and then raise CommandError if one of them is corrupt."""
     position, last, gaps = 0, -1, []
+    corrupt_positions = []
     for batch in stored_batches(path):
         if max_bytes is not None and position >= max_bytes:
             break
@@ -116,7 +126,9 @@ def dump(path: str, dump_options: DumpOptions, max_bytes: int | None) -> None:
             header = read_header(batch)
             is_valid = compute_crc(batch, 0, len(batch)) == header.crc
             print_lines(batch_line(header, position, is_valid))
-            if dump_options.with_records and is_valid:
+            if not is_valid:
+                corrupt_positions.append(position)
+            elif dump_options.with_records:
                 for index, record in enumerate(read_records(batch, header, limit=MAX_LIMIT)):
                     if last not in (-1, record.offset - 1):
                         gaps.append(f"  {last} is followed by {record.offset}")
@@ -136,6 +148,10 @@ def dump(path: str, dump_options: DumpOptions, max_bytes: int | None) -> None:
     if gaps:
         print_lines(f"Non-consecutive offsets in {path}")
         print_lines("\n".join(gaps))
+    if corrupt_positions:
+        first, *others = corrupt_positions
+        more = f", and so do {len(others)} more" if others else ""
+        raise CommandError(f"{path}: the batch at byte {first} has a wrong checksum{more}")
 
 
 def batch_line(header: BatchHeader, position: int, is_valid: bool) -> str:

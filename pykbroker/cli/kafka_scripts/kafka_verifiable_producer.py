@@ -13,11 +13,13 @@ import click
 from confluent_kafka import KafkaError, Message, Producer
 
 from pykbroker.base.machine.clock import SystemClock
+from pykbroker.base.text.words import pluralize
 from pykbroker.cli.common.client_options import CONNECT_WITH_RETRIES, Cluster, connection_options
 from pykbroker.cli.common.command_tree import Command
 from pykbroker.cli.common.options import option
 from pykbroker.cli.kafka_scripts.kafka_producer_perf_test import send
 from pykbroker.cli.kafka_scripts.script import script
+from pykbroker.tools.client.errors import CommandError
 from pykbroker.tools.client.librdkafka import create_client, librdkafka_settings
 from pykbroker.tools.client.topic_requests import auto_create
 
@@ -77,3 +79,5 @@ def kafka_verifiable_producer(
         emit("shutdown_complete")
         speed = acked * 1000 / max(clock.monotonic_ms() - begin_ms, 1)
         emit("tool_data", sent=sent, acked=acked, target_throughput=throughput, avg_throughput=speed)
+    if acked < sent:
+        raise CommandError(f"only {acked} of {pluralize(sent, 'record')} were acknowledged")

@@ -48,7 +48,7 @@ def test_consumer_perf_test_reads_what_the_producer_perf_test_wrote(
         "--hide-header",
     )
     assert "Received only 1500 of 1501 messages" in few.err
-    assert few.out.count("\n") == 1
+    assert (few.code, few.out.count("\n")) == (1, 1)
 
 
 def test_payloads_come_from_a_file_or_a_counter(run: Run, broker: Broker, tmp_path: Path) -> None:
@@ -123,6 +123,13 @@ def test_verifiable_producer_and_consumer_print_the_events_of_kafka(run: Run, br
     consume[consume.index("readers")] = "others"
     done = run(*consume, "--reset-policy", "none")
     assert (done.code, "no previously committed offset" in done.err) == (1, True), "nothing would ever come"
+
+
+def test_verifiable_producer_fails_if_a_record_is_rejected(run: Run, broker: Broker) -> None:
+    broker.create_topic("orders", config={"cleanup.policy": "compact"})
+    done = run("kafka-verifiable-producer", "--topic", "orders", "--max-messages", "2")
+    assert events(done.out)[-1]["acked"] == 0
+    assert (done.code, "only 0 of 2 records were acknowledged" in done.err) == (1, True)
 
 
 def events(text: str) -> list[dict[str, Any]]:

@@ -82,6 +82,25 @@ def test_batch_with_a_bad_crc_is_shown_as_invalid(run_plain: Run, tmp_path: Path
     path.write_bytes(build_batch([Record(0, 0, b"k", b"x")])[:-1] + b"y")
     done = run_plain("kafka-dump-log", "--files", str(path), "--print-data-log")
     assert done.out.endswith("isvalid: false\n")
+    assert (done.code, "the batch at byte 0 has a wrong checksum" in done.err) == (1, True)
+
+
+def test_unknown_file_fails_after_the_others_are_dumped(run_plain: Run, tmp_path: Path) -> None:
+    path = tmp_path / NAME
+    path.write_bytes(segment())
+    done = run_plain("kafka-dump-log", "--files", f"{path}.cut,{path}")
+    assert "isvalid: true" in done.out
+    assert (done.code, f"{NAME}.cut: its name does not end with .log" in done.err) == (1, True)
+
+
+def test_zeros_are_allowed_only_at_the_end_of_a_segment(run_plain: Run, tmp_path: Path) -> None:
+    path = tmp_path / NAME
+    preallocated = segment() + bytes(4096)
+    path.write_bytes(preallocated)
+    assert run_plain("kafka-dump-log", "--files", str(path)).code == 0
+    path.write_bytes(preallocated + segment())
+    done = run_plain("kafka-dump-log", "--files", str(path))
+    assert (done.code, f"corrupt at byte {len(segment())}" in done.err) == (1, True)
 
 
 def test_indexes_and_snapshots_are_dumped(run_plain: Run, tmp_path: Path) -> None:
@@ -112,6 +131,8 @@ def test_indexes_and_snapshots_are_dumped(run_plain: Run, tmp_path: Path) -> Non
         "producerId: 9 producerEpoch: 1 coordinatorEpoch: -1 currentTxnFirstOffset: OptionalLong.empty"
     )
     assert dumped_lines[9] == f"Ignoring unknown file {names[-1]}"
+    verified = run_plain("kafka-dump-log", "--files", names[1], "--verify-index-only")
+    assert (verified.code, "does not match its segment" in verified.err) == (1, True)
     checked = run_plain("kafka-dump-log", "--files", names[1], "--index-sanity-check").out
     assert checked.endswith(" passed sanity check.\n")
     (tmp_path / "x.index").write_bytes(b"")
