@@ -60,6 +60,8 @@ def record(
             print_notice(
                 f"Recorded {requests} from {pluralize(recorder.connections, 'connection')} in {file}"
             )
+    if recorder.failure is not None:
+        raise CommandError(f"{file} is incomplete: {recorder.failure}")
 
 
 def create_private_file(path: str) -> BinaryIO:

@@ -30,6 +30,9 @@ class Recorder(ExchangeListener):
         file: The recorder closes it.
         max_bytes: Recording stops before the file exceeds this size.
         on_failure: Receives the reason when recording stops.
+
+    Attributes:
+        failure: Why the file is incomplete, or None.
     """
 
     def __init__(self, file: BinaryIO, max_bytes: int, on_failure: Callable[[str], None]) -> None:
@@ -41,7 +44,7 @@ class Recorder(ExchangeListener):
         )
         self._started_at: Timestamp | None = None
         self._open_connections: set[int] = set()
-        self._is_stopped = False
+        self.failure: str | None = None
         self.requests = self.connections = 0
         self._thread = threading.Thread(target=self._run, daemon=True)
         self._thread.start()
@@ -62,12 +65,12 @@ class Recorder(ExchangeListener):
         try:
             self._file.close()
         except OSError as error:
-            self._on_failure(f"cannot write the end of the recording: {error.strerror}")
+            self.failure = self.failure or error.strerror or str(error)
 
     def _run(self) -> None:
         while (item := self._queue.get()) is not None:
             kind, subject, now = item
-            if not self._is_stopped:
+            if self.failure is None:
                 try:
                     self._write(kind, subject, now)
                     if self._queue.empty():
@@ -104,10 +107,10 @@ class Recorder(ExchangeListener):
     def _write_line(self, line: bytes) -> None:
         if len(line) > self._remaining_bytes:
             self._stop("the recording has reached --max-size")
-        if not self._is_stopped:
+        if self.failure is None:
             self._remaining_bytes -= len(line)
             self._file.write(line)
 
     def _stop(self, reason: str) -> None:
-        self._is_stopped = True
+        self.failure = reason
         self._on_failure(f"{reason}; recording has stopped, but clients are not affected")

@@ -5,9 +5,10 @@ from __future__ import annotations
 import json
 import socket
 import time
+from collections.abc import Callable
 from io import BytesIO
 from pathlib import Path
-from typing import Any
+from typing import Any, BinaryIO
 
 import pytest
 from confluent_kafka import Consumer, Producer
@@ -255,6 +256,16 @@ def test_capture_is_converted_to_a_recording(run_plain: Run, tmp_path: Path) -> 
     ]
     assert received[0] == received[1]
     assert "already exists" in run_plain("record", made, "--read", clients).err
+
+
+def test_incomplete_recording_fails(run_plain: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    def small_recorder(file: BinaryIO, max_bytes: int, on_failure: Callable[[str], None]) -> Recorder:
+        return Recorder(file, 250, on_failure)
+
+    monkeypatch.setattr("pykbroker.cli.traffic.record.Recorder", small_recorder)
+    done = run_plain("record", str(tmp_path / "r"), "--read", str(Path(__file__).with_name("clients.pcapng")))
+    assert (done.code, "is incomplete: the recording has reached --max-size" in done.err) == (1, True)
+    assert (tmp_path / "r").exists()
 
 
 def test_failed_start_leaves_no_recording_file(run_plain: Run, tmp_path: Path) -> None:
