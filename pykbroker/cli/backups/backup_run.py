@@ -348,10 +348,12 @@ class BackupRun:
             except CommandError as error:
                 unknown = error
         if unknown is not None:
-            # This is no problem of the run, because a user with only some topics may back up those.
-            self.notices.append(
-                f"Cannot tell whether ACLs hide further topics or groups from this user: {unknown}"
-            )
+            message = f"Cannot tell whether ACLs hide further topics or groups from this user: {unknown}"
+            # A user without permissions on the cluster may still choose to back up its own topics.
+            if ACLS in self._options.without:
+                self.notices.append(message)
+            else:
+                self.problems.append(f"{message}; or accept that with --without {ACLS}")
         return {name for name in topics if not is_excluded(name, self._options.excluded_topics)}
 
     def _check_unlisted(self, unlisted: Collection[str]) -> None:

@@ -448,6 +448,15 @@ def test_forbidden_parts_are_errors_unless_they_are_left_out(site):
         assert "Cannot tell whether ACLs hide further topics or groups" in done.err
 
 
+def test_run_fails_if_it_cannot_look_for_hidden_topics(site):
+    settings = {"authorizer.class.name": "kafka.security.authorizer.AclAuthorizer"}
+    with Broker(settings | {"allow.everyone.if.no.acl.found": "true"}) as site.old:
+        site.old.produce("orders", "a")
+        with site.old.faults.on(api="DescribeLogDirs").fail("CLUSTER_AUTHORIZATION_FAILED"):
+            assert "Cannot tell whether ACLs hide" in site.backup(code=1).err
+        assert site.generations("orders")
+
+
 @pytest.mark.slower
 def test_hidden_topics_and_groups_fail_the_first_run(site):
     settings = {"authorizer.class.name": "kafka.security.authorizer.AclAuthorizer"}
