@@ -139,7 +139,10 @@ def find_table_header(lines: Sequence[str], separators: str) -> Header | None:
 
     # No separator gives a regular table: a row has a mistake, or the quotes are escaped as in Spark's files.
     if sniffed := [each for each in headers if sniff(lines[each.title_lines], separators) == each.separator]:
-        return max(sniffed, key=lambda header: header.title_lines)
+        header = max(sniffed, key=lambda each: each.title_lines)
+        unquoted = QUOTED_TEXT.sub("", lines[header.title_lines])
+        rivals = [Header(each, header.title_lines) for each in separators if each in unquoted]
+        return max([header, *rivals], key=lambda each: count_fitting_rows(lines, each))
 
     if has_table_below(lines, separators):
         raise ValueError(
@@ -147,6 +150,12 @@ def find_table_header(lines: Sequence[str], separators: str) -> Header | None:
             " and otherwise put text that contains the separator in double quotes"
         )
     return headers[0]
+
+
+def count_fitting_rows(lines: Sequence[str], header: Header) -> int:
+    """Return the number of lines below a header that have as many cells as the header."""
+    header_width, *widths = (len(cells_of(each, header.separator)) for each in lines[header.title_lines :])
+    return widths.count(header_width)
 
 
 def topmost_header(headers: Sequence[Header]) -> Header:

@@ -162,6 +162,7 @@ def test_plain_table_becomes_json_objects(import_file, text, rows):
         ("Exported\nMarch\nid;a\n1;2\n", "if it is a title, add an empty line"),
         ("id,a\n1,2\n3,4,5\n", "line 3: it has 3 fields, but the header has 2"),
         ("id;a b\n1;2\n3;4;5\n", "line 3: it has 3 fields, but the header has 2"),
+        ("id;weight, kg\n1;2\n3;4\n5;6;7\n", "line 4: it has 3 fields, but the header has 2"),
         ('note\n"a\n\nb, c"\n1,5\n', "put text that contains the separator in double quotes"),
         ("sep=;\n", "no header"),
         ('{"id": 1}\n', "it is JSON, but only CSV can be read as a table"),
