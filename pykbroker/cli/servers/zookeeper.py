@@ -134,6 +134,8 @@ def server_tls(certificate: str | None, client_ca: str | None) -> ssl.SSLContext
             raise ConfigError("--tls-client-ca", client_ca, "it requires --tls-certificate")
         return None
     context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
+    # From Python 3.13 on, this flag would reject certificates that Java and the broker's listeners accept.
+    context.verify_flags &= ~ssl.VERIFY_X509_STRICT
     try:
         context.load_cert_chain(certificate, password=lambda: "")  # OpenSSL would otherwise prompt for one.
     except (OSError, ValueError) as error:  # ssl.SSLError is an OSError.
