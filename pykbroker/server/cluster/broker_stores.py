@@ -43,6 +43,7 @@ if TYPE_CHECKING:
 RESERVE_BYTES = 256 * 1024
 # The limit for a ZooKeeper client's transaction. One of this size blocks the broker's event loop for about 30 ms.
 MAX_OPERATIONS = 1000
+MIN_SESSION_TIMEOUT_MS = 1000  # of a single voter's brokers; ZooKeeper's default would raise theirs to 4 s
 DATABASE_THREADS = 2  # A sync and a snapshot never wait for the shared worker threads.
 RECOVER = (
     "For a broker's embedded metadata, `pykbroker recover` rebuilds the topics from their logs; run it as the broker's user,"
@@ -225,7 +226,12 @@ async def serve_only_voter(
     from zk.server import Limits, Server  # noqa: PLC0415
 
     commands = status_command(partial(only_voter_status, node_id, database))
-    limits = Limits(max_connections_per_ip=0, max_operations=MAX_OPERATIONS, extra_commands=commands)
+    limits = Limits(
+        max_connections_per_ip=0,
+        max_operations=MAX_OPERATIONS,
+        min_session_timeout_ms=MIN_SESSION_TIMEOUT_MS,
+        extra_commands=commands,
+    )
     server = Server(database, database.storage.secret(world.clock.random_bytes), limits=limits)
     async with trio.open_nursery() as nursery:
         poller = world.network.new_poller(world.clock)

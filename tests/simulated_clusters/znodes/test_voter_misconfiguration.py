@@ -235,3 +235,10 @@ async def test_changes_and_writes_resume_while_one_disk_stays_full(
     nodes.kill((full + 1) % 3)
     with trio.fail_after(RESUME_S):
         await nodes.produce("t", b"after")
+
+
+@on_voting_cluster(voter_settings(0) | {"zookeeper.session.timeout.ms": "1500"}, start=(0,))
+async def test_only_voter_grants_a_short_session_timeout(nodes: VotingCluster) -> None:
+    nodes.node_overrides[1] = {"process.roles": "broker"}
+    await nodes.start(1)
+    assert nodes.brokers[1].store.timeout_ms == 1500
