@@ -11,6 +11,7 @@ import pytest
 import trio
 
 from pykbroker.server.cluster import voter_change, voter_membership
+from pykbroker.server.cluster.voter_change import POLL_S
 from pykbroker.testing.simulated.disk import MemoryDisk
 from tests.programs.simulation.voters.quorum import DIRECTORY, Quorum, voters_text
 from tests.support.seeds import SEED
@@ -80,6 +81,7 @@ def test_change_takes_one_attempt_and_logs_no_error(first, second):
         await trio.sleep(6)
         assert await quorum.settle(second)
         await wait_for_writes(quorum)
+        await trio.sleep(POLL_S)  # A voter updates its status when it polls.
         assert not any(quorum.nodes[each].change.is_pending for each in second)
 
     quorum = run(scenario, first)
