@@ -197,7 +197,8 @@ def copy_in_transactions(settings: dict[str, str], stopped: threading.Event) -> 
         {**settings, "group.id": "copy", "auto.offset.reset": "earliest", "enable.auto.commit": False}
     )
     consumer.subscribe(["orders"], on_assign=lambda *each: assignments.append(each))
-    producer = Producer({**settings, "transactional.id": "copy"})
+    # After its group's coordinator has stopped, librdkafka can wait until some connection closes (its issue 5511).
+    producer = Producer({**settings, "transactional.id": "copy", "connections.max.idle.ms": 20_000})
     producer.init_transactions(DEADLINE_S)
     transactions = 0
     while not stopped.is_set():
