@@ -510,7 +510,11 @@ class PartitionStateMachine:
             lambda key: plan_reassignment(image, *key, requested[key], allow_resize),
             ErrorCode.INVALID_REPLICA_ASSIGNMENT,
         )
-        await self._complete_reassignments({topic for (topic, _), error in outcome.items() if error is None})
+        accepted = [key for key, error in outcome.items() if error is None]
+        # An offline partition may have waited for a replica that it no longer has.
+        states = {key: self._writer.image.partition(*key) for key in accepted}
+        self._defer([key for key, state in states.items() if state is not None and state.leader == NO_LEADER])
+        await self._complete_reassignments({name for name, _ in accepted})
         return outcome
 
     async def _decide_each(

@@ -5,6 +5,7 @@ import trio
 
 from pykbroker.api.handlers import update_metadata
 from pykbroker.config.topic_settings import NEVER
+from pykbroker.core.cluster.image import NO_LEADER
 from pykbroker.server.controller.planned_changes import RESPONSE_TIMEOUT_S, SuccessorLags
 from pykbroker.server.partitions.log_flusher import LogFlusher
 from pykbroker.server.partitions.remaining_replica import FLUSH_TIMEOUT_S
@@ -233,3 +234,24 @@ async def test_replica_that_is_far_from_the_controller_gets_the_time_to_confirm(
     assert await reassign(cluster, (survivor,)) is None
 
     await wait_for_replicas(cluster, survivor)
+
+
+@pytest.mark.parametrize("is_cancelled", [True, False], ids=["cancelled", "changed"])
+@on_cluster(SETTINGS, delay_s=0.001)
+async def test_only_replica_leads_again_after_its_move_is_taken_back(cluster, is_cancelled):
+    source, target = cluster.others(cluster.controller)
+    await create_topic_on(cluster, "t", source)
+    await cluster.produce("t", b"a")
+    await cluster.stop(source)
+    await cluster.wait_until(lambda: state(cluster).leader == NO_LEADER)
+    assert await reassign(cluster, (target,)) is None
+
+    # The partition now waits for a comparison with the log of the target.
+    await cluster.stop(target)
+    await cluster.start(source)
+    await trio.sleep(30)
+    assert state(cluster).leader == NO_LEADER
+
+    assert await reassign(cluster, None if is_cancelled else (source,)) is None
+    await cluster.wait_until(lambda: state(cluster).leader == source)
+    assert await cluster.consume("t") == [b"a"]
