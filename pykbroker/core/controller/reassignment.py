@@ -91,6 +91,12 @@ def plan_reassignment(
             ErrorCode.INVALID_REPLICA_ASSIGNMENT,
             "None of the remaining replicas is in sync. Wait until one is, and try again.",
         )
+    dropped = sorted(set(partition.candidates).difference(replicas))
+    if dropped and reassigning.leader == NO_LEADER:
+        raise ApiError(
+            ErrorCode.INVALID_REPLICA_ASSIGNMENT,
+            f"The replicas {dropped} may be the only ones with all records. Try again when the partition has a leader.",
+        )
     return reassigning._replace(
         leader_epoch=partition.leader_epoch + 1, partition_epoch=partition.partition_epoch + 1
     )

@@ -9,6 +9,7 @@ from pykbroker.core.cluster.image import NO_LEADER
 from pykbroker.server.controller.planned_changes import RESPONSE_TIMEOUT_S, SuccessorLags
 from pykbroker.server.partitions.log_flusher import LogFlusher
 from pykbroker.server.partitions.remaining_replica import FLUSH_TIMEOUT_S
+from tests.support.seeds import seeded_random
 from tests.support.world.admin import TOPIC, alter_config, create_topic_on
 from tests.support.world.cluster import UNLIMITED_RETENTION, host_name
 from tests.support.world.decorators import on_cluster
@@ -255,3 +256,26 @@ async def test_only_replica_leads_again_after_its_move_is_taken_back(cluster, is
     assert await reassign(cluster, None if is_cancelled else (source,)) is None
     await cluster.wait_until(lambda: state(cluster).leader == source)
     assert await cluster.consume("t") == [b"a"]
+
+
+@on_cluster(SETTINGS, brokers=4, delay_s=0.001, within_s=400)
+async def test_cancellation_keeps_the_offline_replica_that_has_all_records(cluster):
+    source, target, lagging = cluster.others(cluster.controller)
+    await create_topic_on(cluster, "t", source)
+    await cluster.produce("t", b"a")
+    cluster.block_link(source, lagging)
+    cluster.block_link(target, lagging)
+    assert await reassign(cluster, (target, lagging)) is None
+    await cluster.wait_until(lambda: target in state(cluster).isr)
+    await cluster.produce("t", b"b")
+
+    cluster.kill(target)
+    cluster.kill(source, rng=seeded_random(0))
+    await trio.sleep(40)
+    await cluster.start(source)
+    await trio.sleep(30)
+    error = await reassign(cluster, None)
+    assert f"The replicas [{target}] may be the only ones with all records" in str(error)
+
+    await cluster.start(target)
+    assert await cluster.consume("t") == [b"a", b"b"]
