@@ -78,27 +78,36 @@ class DeadLetterWriter(NamedTuple):
 
         Raises:
             TopicUnavailableError: The caller should try again.
-            ApiError: The topic accepts no dead letters.
+            ApiError: The topic has rejected a batch. The others are written.
             OSError: The originals cannot be read.
         """
-        name = settings.dead_letter_topic
+        rejection = None
         async with aclosing(self._batches(group_id, settings, source, dead_letters)) as batches:
             async for records in batches:
                 try:
-                    await self._append_with_retries(name, source.index, records)
+                    await self._append_what_fits(group_id, settings.dead_letter_topic, source, records)
                 except ApiError as error:
-                    if error.code is not ErrorCode.MESSAGE_TOO_LARGE:
-                        raise
-                    logger.warning(
-                        "Share group %s is writing a record of %s to the dead-letter topic %s without its key"
-                        " and value: %s",
-                        group_id,
-                        source,
-                        name,
-                        error,
-                    )
-                    without_contents = [record._replace(key=None, value=None) for record in records]
-                    await self._append_with_retries(name, source.index, without_contents)
+                    rejection = error
+        if rejection is not None:
+            raise rejection
+
+    async def _append_what_fits(
+        self, group_id: str, name: str, source: Partition, records: Sequence[Record]
+    ) -> None:
+        try:
+            await self._append_with_retries(name, source.index, records)
+        except ApiError as error:
+            if error.code is not ErrorCode.MESSAGE_TOO_LARGE:
+                raise
+            logger.warning(
+                "Share group %s is writing a record of %s to the dead-letter topic %s without its key and value: %s",
+                group_id,
+                source,
+                name,
+                error,
+            )
+            without_contents = [record._replace(key=None, value=None) for record in records]
+            await self._append_with_retries(name, source.index, without_contents)
 
     async def _append_with_retries(self, name: str, source_index: int, records: Sequence[Record]) -> None:
         batch = build_batch(records)

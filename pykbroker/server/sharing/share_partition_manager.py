@@ -470,6 +470,8 @@ class SharePartitionManager:
                     settings.dead_letter_topic,
                     error,
                 )
+                # If the group was reset or deleted meanwhile, this write fails and closes the share-partition.
+                await self._write([(opened, [])])
                 continue
             except (ApiError, OSError) as error:
                 logger.warning(

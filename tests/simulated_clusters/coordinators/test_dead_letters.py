@@ -116,6 +116,20 @@ def test_oversized_dead_letter_has_only_its_position(caplog: pytest.LogCaptureFi
     run_with_faults(main)
 
 
+def test_rejected_dead_letter_does_not_block_others() -> None:
+    """A compacted topic rejects the oversized record's position too, because that has no key."""
+
+    async def main(target: BrokerWithFaults) -> None:
+        settings = {"errors.deadletterqueue.group.enable": "true", "max.message.bytes": "1000"}
+        await create_topic(target.broker, "dlq.g", 1, settings | {"cleanup.policy": "compact"})
+        await prepare(target, "true", b"x" * 300, b"x" * 2000, b"x" * 301, b"x" * 302)
+        async with await target.connect("member") as client:
+            await fetch_and_acknowledge(client, [REJECT])
+        assert [len(each.value or b"") for each in await wait_for_dead_letters(target, 3)] == [300, 301, 302]
+
+    run_with_faults(main)
+
+
 def test_record_is_archived_if_the_topic_accepts_no_dead_letters(caplog: pytest.LogCaptureFixture) -> None:
     async def main(target: BrokerWithFaults) -> None:
         await create_topic(target.broker, "dlq.g", 1, {})

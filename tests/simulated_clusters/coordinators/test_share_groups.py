@@ -18,7 +18,7 @@ from pykbroker.server.net.response_queue import SEND_ABOVE
 from pykbroker.testing.data.contents import records
 from tests.support.batches import records_in
 from tests.support.world.client import batch_of
-from tests.support.world.cluster import Cluster
+from tests.support.world.cluster import UNLIMITED_RETENTION, Cluster
 from tests.support.world.decorators import on_cluster
 from tests.support.world.share_member import (
     ACCEPT,
@@ -171,6 +171,23 @@ async def test_dead_letter_waits_while_its_topic_is_offline(cluster: Cluster) ->
     await cluster.start(1)
     await cluster.leader("dlq.g")
     assert await wait_for_dead_letters(cluster) == [b"0"]
+
+
+@on_cluster(SETTINGS | UNLIMITED_RETENTION, within_s=600)
+async def test_deleted_group_starts_again_although_its_dead_letter_waited(cluster: Cluster) -> None:
+    member = await prepare_dead_letter(cluster)
+    cluster.kill(1)
+    await member.poll((0, 0, REJECT))
+    await cluster.produce("t", b"b")
+    await trio.sleep(60)  # The member's session expires.
+
+    found = await cluster.request(0, "FindCoordinator", 6, coordinator_keys=[GROUP])
+    deleted = await cluster.request(found.coordinators[0].node_id, "DeleteGroups", groups_names=[GROUP])
+    assert deleted.results[0].error_code == 0
+    await trio.sleep(60)
+
+    await member.join()
+    assert await member.poll() == [(0, 1), (1, 1)]
 
 
 async def elect_uncleanly(cluster: Cluster, accepted: tuple[int, int]) -> ShareMember:
