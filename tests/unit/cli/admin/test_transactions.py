@@ -10,6 +10,7 @@ from tests.support.cli.fixtures import Run
 from tests.support.waiting import DEADLINE_S
 
 
+@pytest.mark.slower
 def test_open_transaction_that_blocks_consumers_is_listed(run: Run, broker: Broker) -> None:
     run("topic", "create", "orders")
     assert "There are no transactions" in run("transactions").err

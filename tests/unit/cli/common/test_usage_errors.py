@@ -100,6 +100,7 @@ def test_options_are_accepted_before_the_subcommand(run: Run, broker: Broker) ->
         assert (done.code, '"topic"' in done.out or '"name"' in done.out) == (0, True), (words, done)
 
 
+@pytest.mark.slower
 def test_broker_errors_name_the_cause(run: Run, broker: Broker) -> None:
     broker.create_topic("orders")
     results = {words: run(*shlex.split(words)) for words in BROKER_ERRORS}

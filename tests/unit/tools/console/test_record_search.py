@@ -199,6 +199,7 @@ def test_field_filter_compares_a_decimal_as_a_number(
     assert offsets(api, field="label", equals="12.5") == []
 
 
+@pytest.mark.slower
 @pytest.mark.parametrize("order", ["newest", "oldest"])
 def test_download_has_only_committed_records(
     api: ConsoleApi, broker: Broker, monkeypatch: pytest.MonkeyPatch, order: str
