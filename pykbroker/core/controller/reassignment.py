@@ -92,10 +92,13 @@ def plan_reassignment(
             "None of the remaining replicas is in sync. Wait until one is, and try again.",
         )
     dropped = sorted(set(partition.candidates).difference(replicas))
-    if dropped and reassigning.leader == NO_LEADER:
+    # Trust is judged before the change, because an only replica always counts as trusted.
+    may_lead = {partition.leader, *trusted_replicas(partition, incarnations)} - {NO_LEADER}
+    if dropped and reassigning.leader not in may_lead:
         raise ApiError(
             ErrorCode.INVALID_REPLICA_ASSIGNMENT,
-            f"The replicas {dropped} may be the only ones with all records. Try again when the partition has a leader.",
+            f"The replicas {dropped} may be the only ones with all records. Try again when one of the others is in"
+            " sync, or run an unclean leader election, which can lose records.",
         )
     return reassigning._replace(
         leader_epoch=partition.leader_epoch + 1, partition_epoch=partition.partition_epoch + 1

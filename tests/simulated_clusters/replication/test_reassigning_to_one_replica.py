@@ -260,14 +260,8 @@ async def test_only_replica_leads_again_after_its_move_is_taken_back(cluster, is
 
 @on_cluster(SETTINGS, brokers=4, delay_s=0.001, within_s=400)
 async def test_cancellation_keeps_the_offline_replica_that_has_all_records(cluster):
-    source, target, lagging = cluster.others(cluster.controller)
-    await create_topic_on(cluster, "t", source)
-    await cluster.produce("t", b"a")
-    cluster.block_link(source, lagging)
-    cluster.block_link(target, lagging)
-    assert await reassign(cluster, (target, lagging)) is None
-    await cluster.wait_until(lambda: target in state(cluster).isr)
-    await cluster.produce("t", b"b")
+    source = cluster.others(cluster.controller)[0]
+    target = await with_target_in_sync(cluster, source)
 
     cluster.kill(target)
     cluster.kill(source, rng=seeded_random(0))
@@ -278,4 +272,37 @@ async def test_cancellation_keeps_the_offline_replica_that_has_all_records(clust
     assert f"The replicas [{target}] may be the only ones with all records" in str(error)
 
     await cluster.start(target)
+    assert await cluster.consume("t") == [b"a", b"b"]
+
+
+async def with_target_in_sync(cluster, *sources):
+    """Start a move whose first target has both records and whose second one lags. Return the first."""
+    target, lagging = (each for each in cluster.others(cluster.controller) if each not in sources)
+    await create_topic_on(cluster, "t", *sources)
+    await cluster.produce("t", b"a")
+    for each in (*sources, target):
+        cluster.block_link(each, lagging)
+    assert await reassign(cluster, (target, lagging)) is None
+    await cluster.wait_until(lambda: target in state(cluster).isr)
+    await cluster.produce("t", b"b")
+    return target
+
+
+@on_cluster(SETTINGS, brokers=4, delay_s=0.001, within_s=400)
+async def test_cancellation_does_not_elect_a_replica_that_has_lost_power(cluster):
+    source = cluster.others(cluster.controller)[0]
+    target = await with_target_in_sync(cluster, source)
+
+    # The target does not respond to the controller, so the source stays in the ISR.
+    cluster.block_link(target, cluster.controller)
+    cluster.block_link(target, source)
+    cluster.kill(source, rng=seeded_random(0))
+    await trio.sleep(40)
+    await cluster.start(source)
+    await trio.sleep(5)
+    error = await reassign(cluster, None)
+    assert f"The replicas [{target}] may be the only ones with all records" in str(error)
+
+    cluster.heal()
+    await trio.sleep(60)
     assert await cluster.consume("t") == [b"a", b"b"]
