@@ -56,13 +56,13 @@ def plan_reassignment(
     if partition is None:
         raise ApiError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, "The partition does not exist.")
     original = tuple(each for each in partition.replicas if each not in partition.adding)
+    damaged = image.damaged_replicas(topic, index)
     if requested is None:
         if not is_reassigning(partition):
             raise ApiError(ErrorCode.NO_REASSIGNMENT_IN_PROGRESS)
         requested = original
     else:
         check_target(image, requested, original)
-        damaged = image.damaged_replicas(topic, index)
         if damaged.issuperset(requested) and not damaged.issuperset(original):
             raise ApiError(
                 ErrorCode.INVALID_REPLICA_ASSIGNMENT,
@@ -93,12 +93,16 @@ def plan_reassignment(
         )
     dropped = sorted(set(partition.candidates).difference(replicas))
     # Trust is judged before the change, because an only replica always counts as trusted.
-    may_lead = {partition.leader, *trusted_replicas(partition, incarnations)} - {NO_LEADER}
-    if dropped and reassigning.leader not in may_lead:
+    if dropped and reassigning.leader not in trusted_replicas(partition, incarnations):
         raise ApiError(
             ErrorCode.INVALID_REPLICA_ASSIGNMENT,
             f"The replicas {dropped} may be the only ones with all records. Try again when one of the others is in"
             " sync, or run an unclean leader election, which can lose records.",
+        )
+    if damaged.issuperset(reassigning.isr) and not damaged.issuperset(dropped):
+        raise ApiError(
+            ErrorCode.INVALID_REPLICA_ASSIGNMENT,
+            f"Only the damaged replicas {list(reassigning.isr)} would remain in sync. Repair them first.",
         )
     return reassigning._replace(
         leader_epoch=partition.leader_epoch + 1, partition_epoch=partition.partition_epoch + 1

@@ -67,7 +67,9 @@ from pykbroker.server.cluster.pipelined import map_concurrently
 from pykbroker.server.controller.planned_changes import (
     Outcome,
     PrepareLocally,
+    RemainingReplicasSilent,
     SuccessorLags,
+    find_unconfirmed_removals,
     prepare_leader_changes,
     prepare_remaining_replicas,
     repeat_while_lagging,
@@ -535,7 +537,11 @@ class PartitionStateMachine:
                 outcome[key] = None
             except ApiError as error:
                 outcome[key] = error
-        lagging = await self._commit_planned(_with_partitions(image, decided))
+
+        after = _with_partitions(image, decided)
+        unconfirmed = await find_unconfirmed_removals(image, after, self._writer.liveness_check(image))
+        outcome |= dict.fromkeys(unconfirmed, RemainingReplicasSilent())
+        lagging = await self._commit_planned(_without_changes(image, after, unconfirmed))
         return outcome | dict.fromkeys(lagging, SuccessorLags(code_if_lagging))
 
     async def _commit_planned(

@@ -5,18 +5,16 @@ import trio
 
 from pykbroker.api.handlers import update_metadata
 from pykbroker.config.topic_settings import NEVER
-from pykbroker.core.cluster.image import NO_LEADER
 from pykbroker.server.controller.planned_changes import RESPONSE_TIMEOUT_S, SuccessorLags
 from pykbroker.server.partitions.log_flusher import LogFlusher
 from pykbroker.server.partitions.remaining_replica import FLUSH_TIMEOUT_S
-from tests.support.seeds import seeded_random
 from tests.support.world.admin import TOPIC, alter_config, create_topic_on
 from tests.support.world.cluster import UNLIMITED_RETENTION, host_name
 from tests.support.world.decorators import on_cluster
+from tests.support.world.reassignment import KEY, reassign, state
 from wire.records.record import Record, build_batch
 
 SETTINGS = UNLIMITED_RETENTION | {"auto.leader.rebalance.enable": "false"}
-KEY = "t", 0
 FLUSH_S = 8
 
 
@@ -29,14 +27,6 @@ def slow_down_flushes(monkeypatch, broker_id, seconds=FLUSH_S):
         await run_flush(self, flush, job)
 
     monkeypatch.setattr(LogFlusher, "_run_in_task", flush_slowly)
-
-
-def state(cluster):
-    return cluster.partition("t", known_by=cluster.controller)
-
-
-async def reassign(cluster, target):
-    return (await cluster.brokers[cluster.controller].controller.state_machine.reassign({KEY: target}))[KEY]
 
 
 async def cut_power(cluster, broker_id):
@@ -235,74 +225,3 @@ async def test_replica_that_is_far_from_the_controller_gets_the_time_to_confirm(
     assert await reassign(cluster, (survivor,)) is None
 
     await wait_for_replicas(cluster, survivor)
-
-
-@pytest.mark.parametrize("is_cancelled", [True, False], ids=["cancelled", "changed"])
-@on_cluster(SETTINGS, delay_s=0.001)
-async def test_only_replica_leads_again_after_its_move_is_taken_back(cluster, is_cancelled):
-    source, target = cluster.others(cluster.controller)
-    await create_topic_on(cluster, "t", source)
-    await cluster.produce("t", b"a")
-    await cluster.stop(source)
-    await cluster.wait_until(lambda: state(cluster).leader == NO_LEADER)
-    assert await reassign(cluster, (target,)) is None
-
-    # The partition now waits for a comparison with the log of the target.
-    await cluster.stop(target)
-    await cluster.start(source)
-    await trio.sleep(30)
-    assert state(cluster).leader == NO_LEADER
-
-    assert await reassign(cluster, None if is_cancelled else (source,)) is None
-    await cluster.wait_until(lambda: state(cluster).leader == source)
-    assert await cluster.consume("t") == [b"a"]
-
-
-@on_cluster(SETTINGS, brokers=4, delay_s=0.001, within_s=400)
-async def test_cancellation_keeps_the_offline_replica_that_has_all_records(cluster):
-    source = cluster.others(cluster.controller)[0]
-    target = await with_target_in_sync(cluster, source)
-
-    cluster.kill(target)
-    cluster.kill(source, rng=seeded_random(0))
-    await trio.sleep(40)
-    await cluster.start(source)
-    await trio.sleep(30)
-    error = await reassign(cluster, None)
-    assert f"The replicas [{target}] may be the only ones with all records" in str(error)
-
-    await cluster.start(target)
-    assert await cluster.consume("t") == [b"a", b"b"]
-
-
-async def with_target_in_sync(cluster, *sources):
-    """Start a move whose first target has both records and whose second one lags. Return the first."""
-    target, lagging = (each for each in cluster.others(cluster.controller) if each not in sources)
-    await create_topic_on(cluster, "t", *sources)
-    await cluster.produce("t", b"a")
-    for each in (*sources, target):
-        cluster.block_link(each, lagging)
-    assert await reassign(cluster, (target, lagging)) is None
-    await cluster.wait_until(lambda: target in state(cluster).isr)
-    await cluster.produce("t", b"b")
-    return target
-
-
-@on_cluster(SETTINGS, brokers=4, delay_s=0.001, within_s=400)
-async def test_cancellation_does_not_elect_a_replica_that_has_lost_power(cluster):
-    source = cluster.others(cluster.controller)[0]
-    target = await with_target_in_sync(cluster, source)
-
-    # The target does not respond to the controller, so the source stays in the ISR.
-    cluster.block_link(target, cluster.controller)
-    cluster.block_link(target, source)
-    cluster.kill(source, rng=seeded_random(0))
-    await trio.sleep(40)
-    await cluster.start(source)
-    await trio.sleep(5)
-    error = await reassign(cluster, None)
-    assert f"The replicas [{target}] may be the only ones with all records" in str(error)
-
-    cluster.heal()
-    await trio.sleep(60)
-    assert await cluster.consume("t") == [b"a", b"b"]

@@ -161,3 +161,34 @@ def test_target_is_valid_exactly_if_it_lists_distinct_live_or_original_replicas(
             is_valid = 0 < length == len({*target} & {0, 1, *original})
             with nullcontext() if is_valid else pytest.raises(ApiError, match="INVALID_REPLICA_ASSIGNMENT"):
                 check_target(image, target, original)
+
+
+def with_first_target_in_sync():
+    """Return a move from broker 1 to the brokers 2 and 3, of which 2 has caught up."""
+    return reassign(partition((1,)), (2, 3))._replace(isr=(1, 2), isr_incarnations=ALIVE)
+
+
+def with_brokers(image, *changed, **fields):
+    return image._replace(
+        brokers={**image.brokers, **{each: image.brokers[each]._replace(**fields) for each in changed}}
+    )
+
+
+def test_cancellation_does_not_trust_a_leader_that_has_registered_after_a_power_cut():
+    """The image can show the new registration before the controller has replaced that leader."""
+    image = with_brokers(cluster(with_first_target_in_sync()), 1, incarnation=2)
+    with pytest.raises(ApiError, match=r"The replicas \[2\] may be the only ones"):
+        plan_reassignment(image, "t", 0, None, True)
+
+
+@pytest.mark.parametrize("target", [None, (4,)], ids=["cancelled", "changed"])
+def test_only_intact_replica_is_not_dropped(target):
+    image = with_brokers(cluster(with_first_target_in_sync()), 1, damaged=frozenset({("t", 0)}))
+    with pytest.raises(ApiError, match=r"Only the damaged replicas \[1\]"):
+        plan_reassignment(image, "t", 0, target, True)
+
+
+@pytest.mark.parametrize("damaged", [(2,), (1, 2)])
+def test_damaged_added_replica_can_be_dropped(damaged):
+    image = with_brokers(cluster(with_first_target_in_sync()), *damaged, damaged=frozenset({("t", 0)}))
+    assert plan_reassignment(image, "t", 0, None, True).replicas == (1,)
