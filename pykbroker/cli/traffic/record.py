@@ -19,6 +19,7 @@ from pykbroker.tools.traffic.recording import MAX_MESSAGE_BYTES
 from pykbroker.tools.traffic.viewer import print_notice
 
 MEGABYTE = 1_000_000
+MEBIBYTE = 1024 * 1024
 MAX_BUFFERED_MEGABYTES = 256
 
 
@@ -62,6 +63,11 @@ def record(
             )
     if recorder.failure is not None:
         raise CommandError(f"{file} is incomplete: {recorder.failure}")
+    if recorder.oversized_requests:
+        raise CommandError(
+            f"{file} is incomplete: it lacks {pluralize(recorder.oversized_requests, 'request')} above the limit of"
+            f" {MAX_MESSAGE_BYTES // MEBIBYTE} MiB each, or {MAX_BUFFERED_MEGABYTES} MB for all in flight"
+        )
 
 
 def create_private_file(path: str) -> BinaryIO:

@@ -17,6 +17,7 @@ from pykbroker.tools.traffic.recording import (
     Event,
     encode_event,
     encode_header,
+    is_oversized_request,
     message_to_record,
 )
 
@@ -32,7 +33,8 @@ class Recorder(ExchangeListener):
         on_failure: Receives the reason when recording stops.
 
     Attributes:
-        failure: Why the file is incomplete, or None.
+        failure: Why recording has stopped, or None.
+        oversized_requests: The number of requests that the file lacks because of a memory limit.
     """
 
     def __init__(self, file: BinaryIO, max_bytes: int, on_failure: Callable[[str], None]) -> None:
@@ -45,7 +47,7 @@ class Recorder(ExchangeListener):
         self._started_at: Timestamp | None = None
         self._open_connections: set[int] = set()
         self.failure: str | None = None
-        self.requests = self.connections = 0
+        self.requests = self.connections = self.oversized_requests = 0
         self._thread = threading.Thread(target=self._run, daemon=True)
         self._thread.start()
 
@@ -102,6 +104,7 @@ class Recorder(ExchangeListener):
             self._write_line(encode_event(Event(ms, number, OPENED, broker=subject.peers.broker)))
         data = message_to_record(subject, 0)
         self.requests += data is not None
+        self.oversized_requests += is_oversized_request(subject)
         self._write_line(encode_event(Event(ms, number, LEFT_OUT if data is None else REQUEST, data or b"")))
 
     def _write_line(self, line: bytes) -> None:

@@ -91,6 +91,14 @@ def parse_event(row: dict[str, Any], began_ms: int) -> Event:
     return Event(float(row["ms"]), int(row["connection"]), kind, data, broker, began_ms)
 
 
+def is_oversized_request(exchange: Exchange) -> bool:
+    """Return whether a replay needs this request, but its copy has exceeded a memory limit."""
+    copy = exchange.request
+    if copy is None or exchange.key in SASL_APIS or exchange.key not in apis():
+        return False
+    return not copy.is_complete or copy.record_bytes > 0
+
+
 def message_to_record(exchange: Exchange, direction: int) -> bytes | None:
     """Return the request (0) or the response (1) as it is stored, or None if it must be omitted."""
     key, copy = exchange.key, (exchange.request, exchange.response)[direction]

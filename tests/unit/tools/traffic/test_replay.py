@@ -268,6 +268,13 @@ def test_incomplete_recording_fails(run_plain: Run, tmp_path: Path, monkeypatch:
     assert (tmp_path / "r").exists()
 
 
+@pytest.mark.parametrize("limit", ["MAX_MESSAGE_BYTES", "MAX_BUFFERED_MEGABYTES"])
+def test_recording_that_lacks_a_large_request_fails(run_plain, tmp_path, monkeypatch, limit):
+    monkeypatch.setattr(f"pykbroker.cli.traffic.record.{limit}", 0)
+    done = run_plain("record", str(tmp_path / "r"), "--read", str(Path(__file__).with_name("clients.pcapng")))
+    assert (done.code, "is incomplete: it lacks" in done.err) == (1, True)
+
+
 def test_failed_start_leaves_no_recording_file(run_plain: Run, tmp_path: Path) -> None:
     with socket.create_server(("127.0.0.1", 0)) as taken:
         done = run_plain("record", str(tmp_path / "made"), "--listen", f"127.0.0.1:{taken.getsockname()[1]}")
