@@ -11,6 +11,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import suppress
 from functools import partial
 from typing import NamedTuple
 
@@ -39,6 +40,7 @@ BATCH_BYTES = 500_000
 # confluent-kafka continues a long `flush` after a fatal error, and a callback can then clear that exception.
 POLL_TIMEOUT_S = 0.1
 ABORT_FLUSH_TIMEOUT_MS = 5000  # for buffered records after Ctrl-C
+PURGE_TIMEOUT_MS = 5000  # for the delivery reports of discarded records, which normally come at once
 STALL_NOTICE_MS = 5000  # after which a notice says that the broker accepts no records
 MAX_REPORTED_FAILURES = 10
 ANY_PARTITION = -1
@@ -226,6 +228,7 @@ class RecordSender:
             except BaseException:
                 self._abort()
                 raise
+            self._close()
             if self.rejected:
                 raise CommandError(
                     f"{pluralize(self.rejected, 'record')} not written, and {self.written} written"
@@ -242,11 +245,35 @@ class RecordSender:
             and self._clock.monotonic_ms() < deadline_ms
         ):
             pass
-        lost = len(self._producer) + len(self._to_resend) + self.rejected
-        self._producer.purge()
+
+        unreported = self._purge()
+        lost = unreported + len(self._to_resend) + self.rejected
         if self.written or lost:
             rest = f", and {lost} not written" if lost else ""
             print_notice(f"Stopped: {pluralize(self.written, 'record')} written to {self._topic}{rest}")
+
+        if not unreported:
+            self._close()
+
+    def _purge(self) -> int:
+        """Fail the undelivered records, and handle their delivery reports. Return the number that are still pending.
+
+        A pending report refers to this sender from within librdkafka, where the garbage collector cannot see it. The
+        producer would then keep reconnecting until the process ends, and auto-create its topic on a later broker.
+        """
+        self._producer.purge()
+        deadline_ms = self._clock.monotonic_ms() + PURGE_TIMEOUT_MS
+        while (pending := len(self._producer)) and self._clock.monotonic_ms() < deadline_ms:
+            self._wait(self._producer.poll, POLL_TIMEOUT_S)
+        return pending
+
+    def _close(self) -> None:
+        """Stop the producer's threads. This would wait for any pending record, without a timeout."""
+        # Older releases of confluent-kafka stop them only when the producer is garbage-collected.
+        if hasattr(self._producer, "close"):
+            # Every record has its result by now, so a late fatal error changes nothing.
+            with suppress(KafkaException, SystemError):
+                self._producer.close()
 
 
 def batch_bytes(cluster: Cluster, topic: str) -> int:

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import gc
+import weakref
+
 import pytest
 from confluent_kafka import Producer
 
@@ -87,6 +90,50 @@ def test_no_callback_runs_while_a_fatal_error_is_pending(attempt, run, broker, m
     broker.create_topic("orders")
     broker.faults.on("InitProducerId").fail("CLUSTER_AUTHORIZATION_FAILED")
     assert "the user needs the WRITE permission" in run("produce", "orders", "a").err
+
+
+def test_fatal_error_is_not_counted_as_a_record(run: Run, broker: Broker) -> None:
+    broker.create_topic("orders")
+    broker.faults.on("InitProducerId").fail("CLUSTER_AUTHORIZATION_FAILED")
+    assert "Stopped: 0 records written to orders, and 1 not written" in run("produce", "orders", "a").err
+
+
+def test_aborted_sender_with_an_undelivered_record_is_freed(broker, monkeypatch, capsys):
+    """Otherwise its producer would keep reconnecting, and create `orders` on the next broker that gets this port."""
+    monkeypatch.setattr("pykbroker.tools.client.record_sender.ABORT_FLUSH_TIMEOUT_MS", 0)
+    broker.create_topic("orders")
+    with Cluster.bootstrap(broker.bootstrap_servers, None) as cluster:
+        sender = RecordSender(cluster, "orders")
+    with broker.faults.down():
+        sender.send(1, OutgoingRecord(None, b"a"))
+        with pytest.raises(KeyboardInterrupt), sender:
+            raise KeyboardInterrupt
+    assert "Stopped: 0 records written to orders, and 1 not written" in capsys.readouterr().err
+
+    reference = weakref.ref(sender)
+    del sender
+    gc.collect()
+    assert reference() is None
+
+
+@pytest.mark.skipif(not hasattr(Producer, "close"), reason="older clients cannot close a producer")
+@pytest.mark.parametrize("failing_api", [None, "InitProducerId", "Produce"])
+def test_command_closes_its_producer(failing_api, run, broker, monkeypatch):
+    producers = []
+
+    def create_producer(settings):
+        producers.append(Producer(settings))
+        return producers[-1]
+
+    monkeypatch.setattr("pykbroker.tools.client.record_sender.Producer", create_producer)
+    broker.create_topic("orders")
+    if failing_api is not None:
+        broker.faults.on(failing_api).fail("CLUSTER_AUTHORIZATION_FAILED")
+    assert run("produce", "orders", "a").code == (0 if failing_api is None else 1)
+
+    (producer,) = producers
+    with pytest.raises(RuntimeError, match="closed"):
+        producer.poll(0)
 
 
 def test_topic_is_auto_created_unless_its_name_looks_like_a_typo(run: Run, broker: Broker) -> None:
