@@ -4,6 +4,15 @@ During a reassignment, `replicas` lists the target replicas first and then those
 `removing` list the difference. When the target replicas are in sync, the others are removed in one step. Until then the
 reassignment can be changed or cancelled.
 
+A cancellation deletes the added replicas, and a change those that the new target lacks. They may be the last ones with
+some committed records: the original replicas can have lost power, and look trusted until their sessions expire. Even an
+added replica outside the ISR can have flushed what the others have lost. So such a request needs a *witness*: a trusted
+ISR member that remains, and has responded to the controller since the request arrived. One is enough, so a single
+hanging replica prevents nothing. A partition with only one candidate needs none, because that one has flushed its records.
+
+Example: t-0 moves from the brokers 1 and 2 to 3 and 4, and 3 is in sync. Then 1 and 2 lose power. Neither responds, so a
+cancellation fails, and broker 3 takes over with all records.
+
 Kafka counterparts: ReplicaAssignment, KafkaController.onPartitionReassignment.
 """
 
@@ -39,13 +48,19 @@ def target_replicas(partition: PartitionImage) -> Replicas:
 
 
 def plan_reassignment(
-    image: ClusterImage, topic: str, index: int, requested: Replicas | None, allow_resize: bool
+    image: ClusterImage,
+    topic: str,
+    index: int,
+    requested: Replicas | None,
+    allow_resize: bool,
+    responsive: Collection[int],
 ) -> PartitionImage:
     """Start, change or cancel a reassignment. Return the new partition, or the same object if nothing changes.
 
     Args:
         requested: The target replicas, or None to cancel.
         allow_resize: The replication factor may change.
+        responsive: The brokers that have responded since the request arrived.
 
     Raises:
         ApiError: UNKNOWN_TOPIC_OR_PARTITION,
@@ -56,13 +71,13 @@ def plan_reassignment(
     if partition is None:
         raise ApiError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, "The partition does not exist.")
     original = tuple(each for each in partition.replicas if each not in partition.adding)
-    damaged = image.damaged_replicas(topic, index)
     if requested is None:
         if not is_reassigning(partition):
             raise ApiError(ErrorCode.NO_REASSIGNMENT_IN_PROGRESS)
         requested = original
     else:
         check_target(image, requested, original)
+        damaged = image.damaged_replicas(topic, index)
         if damaged.issuperset(requested) and not damaged.issuperset(original):
             raise ApiError(
                 ErrorCode.INVALID_REPLICA_ASSIGNMENT,
@@ -91,22 +106,36 @@ def plan_reassignment(
             ErrorCode.INVALID_REPLICA_ASSIGNMENT,
             "None of the remaining replicas is in sync. Wait until one is, and try again.",
         )
-    dropped = sorted(set(partition.candidates).difference(replicas))
-    # Trust is judged before the change, because an only replica always counts as trusted.
-    if dropped and reassigning.leader not in trusted_replicas(partition, incarnations):
+    witnesses = possible_witnesses(image, topic, index, requested)
+    if witnesses is not None and witnesses.isdisjoint(responsive):
+        dropped = sorted(set(partition.replicas).difference(replicas))
         raise ApiError(
             ErrorCode.INVALID_REPLICA_ASSIGNMENT,
             f"The replicas {dropped} may be the only ones with all records. Try again when one of the others is in"
-            " sync, or run an unclean leader election, which can lose records.",
-        )
-    if damaged.issuperset(reassigning.isr) and not damaged.issuperset(dropped):
-        raise ApiError(
-            ErrorCode.INVALID_REPLICA_ASSIGNMENT,
-            f"Only the damaged replicas {list(reassigning.isr)} would remain in sync. Repair them first.",
+            " sync, is not marked as damaged, and responds to the controller. An unclean leader election ends the"
+            " wait for lost brokers, but can lose records.",
         )
     return reassigning._replace(
         leader_epoch=partition.leader_epoch + 1, partition_epoch=partition.partition_epoch + 1
     )
+
+
+def possible_witnesses(
+    image: ClusterImage, topic: str, index: int, requested: Replicas | None
+) -> frozenset[int] | None:
+    """Return the replicas of which one must respond before this request is applied, or None if it needs no witness."""
+    partition = image.partition(topic, index)
+    if partition is None or len(partition.candidates) < 2:
+        return None
+    dropped = {each for each in partition.adding if requested is None or each not in requested}
+    if not dropped:
+        return None
+
+    trusted = trusted_replicas(partition, incarnations_of(image.brokers))
+    witnesses = trusted.intersection(partition.isr) - dropped
+    damaged = image.damaged_replicas(topic, index)
+    drops_intact_candidate = not damaged.issuperset(dropped.intersection(partition.candidates))
+    return witnesses - damaged if drops_intact_candidate else witnesses
 
 
 def check_target(image: ClusterImage, requested: Replicas, original: Replicas) -> None:

@@ -13,7 +13,7 @@ A broker that needs more than MAX_RESPONSE_S is never confirmed. A reassignment 
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 
 import trio
 
@@ -59,6 +59,22 @@ class LivenessCheck:
         responded = await self._probe_unconfirmed(PROBE_TIMEOUT_S, needed_s)
         self.confirmed = self.confirmed.union(responded)
         return bool(responded)
+
+    async def probe_one_of_each(self, groups: Collection[frozenset[int]]) -> None:
+        """Probe the members of these groups until one of each is confirmed, for at most MAX_RESPONSE_S."""
+
+        def unconfirmed_members() -> set[int]:
+            return {each for group in groups if group.isdisjoint(self.confirmed) for each in group}
+
+        async def confirm(broker_id: int) -> None:
+            if await self.request(self._image.brokers[broker_id], MAX_RESPONSE_S) is not None:
+                self.confirmed |= {broker_id}
+                if not unconfirmed_members():
+                    nursery.cancel_scope.cancel()
+
+        async with trio.open_nursery() as nursery:
+            for broker_id in sorted(unconfirmed_members()):
+                nursery.start_soon(confirm, broker_id)
 
     def confirmed_for(self, key: TopicPartition, partition: PartitionImage) -> frozenset[int]:
         """Return `confirmed`, or no brokers if the partition has changed: a response confirms only earlier states."""

@@ -57,6 +57,7 @@ from pykbroker.core.controller.partition_changes import (
 from pykbroker.core.controller.reassignment import (
     maybe_complete_reassignment,
     plan_reassignment,
+    possible_witnesses,
     replica_assignment,
 )
 from pykbroker.errors import ApiError
@@ -67,9 +68,7 @@ from pykbroker.server.cluster.pipelined import map_concurrently
 from pykbroker.server.controller.planned_changes import (
     Outcome,
     PrepareLocally,
-    RemainingReplicasSilent,
     SuccessorLags,
-    find_unconfirmed_removals,
     prepare_leader_changes,
     prepare_remaining_replicas,
     repeat_while_lagging,
@@ -494,22 +493,43 @@ class PartitionStateMachine:
 
         `allow_resize` allows a change of the replication factor.
         """
+        responsive = await self._probe_witnesses(requested)
 
         async def attempt(remaining: Iterable[TopicPartition]) -> Outcome:
             async with self._writer.change_for_client():
-                return await self.reassign_locked({key: requested[key] for key in remaining}, allow_resize)
+                targets = {key: requested[key] for key in remaining}
+                return await self.reassign_locked(targets, allow_resize, responsive)
 
         return await repeat_while_lagging(requested, attempt)
 
+    async def _probe_witnesses(self, requested: Mapping[TopicPartition, Replicas | None]) -> frozenset[int]:
+        """Return the brokers that respond, among those that the request needs (core/controller/reassignment.py)."""
+        async with self._writer.change_for_client() as image:
+            check = self._writer.liveness_check(image)
+
+        groups = set()
+        for number, (key, target) in enumerate(requested.items(), start=1):
+            if witnesses := possible_witnesses(image, *key, target):
+                groups.add(witnesses)
+            if number % DECISION_BATCH_SIZE == 0:
+                await trio.lowlevel.checkpoint()
+
+        # Ask outside the lock, so that a hanging broker does not block the controller.
+        await check.probe_one_of_each(groups)
+        return check.confirmed
+
     async def reassign_locked(
-        self, requested: Mapping[TopicPartition, Replicas | None], allow_resize: bool = True
+        self,
+        requested: Mapping[TopicPartition, Replicas | None],
+        allow_resize: bool = True,
+        responsive: Collection[int] = NO_BROKERS,
     ) -> Outcome:
         """Like one attempt of `reassign`, for a caller that holds the writer's lock."""
         image = self._writer.image
         outcome = await self._decide_each(
             image,
             requested,
-            lambda key: plan_reassignment(image, *key, requested[key], allow_resize),
+            lambda key: plan_reassignment(image, *key, requested[key], allow_resize, responsive),
             ErrorCode.INVALID_REPLICA_ASSIGNMENT,
         )
         accepted = [key for key, error in outcome.items() if error is None]
@@ -537,11 +557,7 @@ class PartitionStateMachine:
                 outcome[key] = None
             except ApiError as error:
                 outcome[key] = error
-
-        after = _with_partitions(image, decided)
-        unconfirmed = await find_unconfirmed_removals(image, after, self._writer.liveness_check(image))
-        outcome |= dict.fromkeys(unconfirmed, RemainingReplicasSilent())
-        lagging = await self._commit_planned(_without_changes(image, after, unconfirmed))
+        lagging = await self._commit_planned(_with_partitions(image, decided))
         return outcome | dict.fromkeys(lagging, SuccessorLags(code_if_lagging))
 
     async def _commit_planned(

@@ -9,10 +9,6 @@ meanwhile, so the leader epoch that it names is the one that it ends. The leader
 - There is no response within RESPONSE_TIMEOUT_S: the change is written, because it may be what ends an outage. It can then
   lose records that were written with `acks=1`, as the failure of that leader would.
 
-A cancelled or changed reassignment deletes replicas that it had added, which may be candidates by now. Brokers that have
-just lost their power still look trusted until their sessions expire. So the change is left out, and tried again, unless
-a trusted ISR member that remains responds. One is enough, so a single hanging replica does not prevent a cancellation.
-
 Before it removes a candidate and leaves an ISR of one, the controller asks the remaining replica to flush
 (partitions/remaining_replica.py). The change is left out, and tried again, until that replica confirms its flush. Here a
 missing response counts as a refusal, because that broker may just have lost its power.
@@ -27,8 +23,7 @@ import trio
 
 from pykbroker.base.partition_ids import TopicPartition
 from pykbroker.base.program_log import get_logger
-from pykbroker.core.cluster.image import NO_LEADER, ClusterImage, PartitionImage
-from pykbroker.core.controller.leader_election import incarnations_of, trusted_replicas
+from pykbroker.core.cluster.image import NO_LEADER, ClusterImage
 from pykbroker.core.controller.partition_changes import diff_partitions
 from pykbroker.errors import ApiError
 from pykbroker.server.cluster.liveness_check import LivenessCheck
@@ -46,57 +41,13 @@ PrepareLocally = Callable[[Sequence[PlannedChange]], Awaitable[Sequence[PlannedC
 Outcome = dict[TopicPartition, ApiError | None]
 
 
-class NotSafeYet(ApiError):
-    """A client's request could lose acknowledged records now, and is worth repeating."""
-
-
-class RemainingReplicasSilent(NotSafeYet):
-    """A client's request would remove a candidate, and no replica that remains has confirmed that it is alive."""
-
-    def __init__(self) -> None:
-        super().__init__(
-            ErrorCode.INVALID_REPLICA_ASSIGNMENT,
-            "None of the in-sync replicas that would remain responds to the controller. Try again when one does.",
-        )
-
-
-class SuccessorLags(NotSafeYet):
+class SuccessorLags(ApiError):
     """A client's request would leave a leader that lacks acknowledged records, or has to flush them first."""
 
     def __init__(self, code: ErrorCode) -> None:
         super().__init__(
             code, "The new leader has not fetched or flushed all acknowledged records yet. Try again."
         )
-
-
-async def find_unconfirmed_removals(
-    before: ClusterImage, after: ClusterImage, brokers: LivenessCheck
-) -> list[TopicPartition]:
-    """Return the partitions from which `after` removes a candidate, although no trusted ISR member that remains responds."""
-    incarnations = incarnations_of(before.brokers)
-    remaining: dict[TopicPartition, frozenset[int]] = {}
-    for name, partitions in diff_partitions(before, after).items():
-        for new in partitions:
-            old = before.topics[name].partitions[new.index]
-            if _removes_candidate(old, new):
-                remaining[name, new.index] = trusted_replicas(old, incarnations).intersection(new.isr)
-
-    responsive = {before.controller_id}
-
-    async def probe(broker_id: int) -> None:
-        if await brokers.request(before.brokers[broker_id], RESPONSE_TIMEOUT_S) is not None:
-            responsive.add(broker_id)
-
-    to_probe = {each for members in remaining.values() if responsive.isdisjoint(members) for each in members}
-    if to_probe:
-        async with trio.open_nursery() as nursery:
-            for broker_id in sorted(to_probe):
-                nursery.start_soon(probe, broker_id)
-    return [key for key, members in remaining.items() if responsive.isdisjoint(members)]
-
-
-def _removes_candidate(old: PartitionImage, new: PartitionImage) -> bool:
-    return any(each not in new.replicas for each in old.candidates)
 
 
 async def prepare_remaining_replicas(
@@ -133,7 +84,8 @@ def changes_by_remaining_replica(before: ClusterImage, after: ClusterImage) -> d
         topic = before.topics[name]
         for new in partitions:
             old = topic.partitions[new.index]
-            if _removes_candidate(old, new) and len(new.isr) == 1 and new.isr[0] in before.brokers:
+            removes_candidate = any(each not in new.replicas for each in old.candidates)
+            if removes_candidate and len(new.isr) == 1 and new.isr[0] in before.brokers:
                 remaining = new.isr[0]
                 changes[remaining].append(
                     PlannedChange(topic.topic_id, old.index, old.leader_epoch, remaining)
@@ -202,7 +154,7 @@ def changes_by_leader(before: ClusterImage, after: ClusterImage) -> dict[int, li
 async def repeat_while_lagging(
     keys: Iterable[TopicPartition], attempt: Callable[[Iterable[TopicPartition]], Awaitable[Outcome]]
 ) -> Outcome:
-    """Repeat a client's change for the partitions where it is not safe yet. Each attempt waits for their replicas."""
+    """Repeat a client's change for the partitions whose successors lag. Each attempt waits for them."""
     began = trio.current_time()
     deadline = began + CATCH_UP_TIMEOUT_S
     outcome = await attempt(keys)
@@ -214,4 +166,4 @@ async def repeat_while_lagging(
 
 
 def _lagging(outcome: Outcome) -> Collection[TopicPartition]:
-    return [key for key, error in outcome.items() if isinstance(error, NotSafeYet)]
+    return [key for key, error in outcome.items() if isinstance(error, SuccessorLags)]

@@ -4,14 +4,24 @@ import pytest
 import trio
 
 from pykbroker.core.cluster.image import NO_LEADER
-from pykbroker.server.controller.planned_changes import RESPONSE_TIMEOUT_S, RemainingReplicasSilent
+from pykbroker.server.cluster.liveness_check import PROBE_TIMEOUT_S
 from tests.support.seeds import seeded_random
 from tests.support.world.admin import create_topic_on
-from tests.support.world.cluster import UNLIMITED_RETENTION
+from tests.support.world.cluster import UNLIMITED_RETENTION, host_name
 from tests.support.world.decorators import on_cluster
 from tests.support.world.reassignment import reassign, state
 
 SETTINGS = UNLIMITED_RETENTION | {"auto.leader.rebalance.enable": "false"}
+REFUSAL = "may be the only ones with all records"
+
+
+def cut_power(cluster, *brokers):
+    """A machine without power closes no connection, so these brokers stay registered until their sessions expire."""
+    for each in brokers:
+        cluster.isolate(each)
+    for each in brokers:
+        cluster.kill(each)
+        cluster.host(each).crash()
 
 
 async def with_target_in_sync(cluster, *sources):
@@ -59,7 +69,7 @@ async def test_cancellation_keeps_the_offline_replica_that_has_all_records(clust
     await cluster.start(source)
     await trio.sleep(30)
     error = await reassign(cluster, None)
-    assert f"The replicas [{target}] may be the only ones with all records" in str(error)
+    assert REFUSAL in str(error)
 
     await cluster.start(target)
     assert await cluster.consume("t") == [b"a", b"b"]
@@ -78,7 +88,7 @@ async def test_cancellation_does_not_elect_a_replica_that_has_lost_power(cluster
     await cluster.start(source)
     await trio.sleep(5)
     error = await reassign(cluster, None)
-    assert f"The replicas [{target}] may be the only ones with all records" in str(error)
+    assert REFUSAL in str(error)
 
     cluster.heal()
     await trio.sleep(60)
@@ -91,11 +101,7 @@ async def test_added_replica_stays_while_the_original_ones_have_just_lost_power(
     sources = cluster.others(cluster.controller)[:2]
     await with_target_in_sync(cluster, *sources)
 
-    # A machine without power closes no connection, so these brokers stay registered.
-    for each in sources:
-        cluster.isolate(each)
-    for each in sources:
-        cluster.kill(each, disk=cluster.host(each).disk.after_crash())
+    cut_power(cluster, *sources)
     error = await reassign(cluster, None if is_cancelled else (cluster.controller,))
     await trio.sleep(40)
     cluster.heal()
@@ -103,7 +109,7 @@ async def test_added_replica_stays_while_the_original_ones_have_just_lost_power(
         await cluster.start(each)
 
     assert await cluster.consume("t") == [b"a", b"b"]
-    assert isinstance(error, RemainingReplicasSilent)
+    assert REFUSAL in str(error)
 
 
 @pytest.mark.parametrize("position", [0, 1], ids=["leader", "follower"])
@@ -113,7 +119,9 @@ async def test_one_hanging_original_replica_does_not_prevent_a_cancellation(clus
     await with_target_in_sync(cluster, *sources)
 
     cluster.pause(sources[position])
-    assert await reassign(cluster, None) is None
+    # The time is virtual.
+    with trio.fail_after(PROBE_TIMEOUT_S / 2):
+        assert await reassign(cluster, None) is None
 
     assert sorted(state(cluster).replicas) == sorted(sources)
     cluster.resume(sources[position])
@@ -127,21 +135,68 @@ async def test_cancellation_does_not_wait_for_a_hanging_added_replica(cluster):
 
     cluster.pause(target)
     # The time is virtual.
-    with trio.fail_after(RESPONSE_TIMEOUT_S / 2):
+    with trio.fail_after(PROBE_TIMEOUT_S / 2):
         assert await reassign(cluster, None) is None
     cluster.resume(target)
 
 
-@on_cluster(SETTINGS, brokers=4, delay_s=0.001)
-async def test_cancellation_needs_no_response_if_no_added_replica_is_in_sync(cluster):
-    *sources, target = cluster.others(cluster.controller)
-    await create_topic_on(cluster, "t", *sources)
-    for each in sources:
-        cluster.block_link(each, target)
+@pytest.mark.parametrize("moment", ["at once", "offline", "awaiting the comparison"])
+@on_cluster(SETTINGS | {"min.insync.replicas": "2"}, brokers=5, delay_s=0.001, within_s=600)
+async def test_added_replica_outside_the_isr_stays_if_it_may_have_the_only_copy(cluster, moment):
+    sources = cluster.others(cluster.controller)[:2]
+    target = await with_target_in_sync(cluster, *sources)
+    await cluster.stop(target)
+    assert target not in state(cluster).candidates
+
+    cut_power(cluster, *sources)
+    if moment == "at once":
+        error = await reassign(cluster, None)
+    await trio.sleep(40)
+    if moment == "offline":
+        error = await reassign(cluster, None)
+    cluster.heal()
+    await cluster.start(*sources)
+    await trio.sleep(30)
+    if moment == "awaiting the comparison":
+        error = await reassign(cluster, None)
+    await cluster.start(target)
+
+    assert await cluster.consume("t") == [b"a", b"b"]
+    assert REFUSAL in str(error)
+
+
+@on_cluster(SETTINGS, delay_s=0.001)
+async def test_only_candidate_need_not_respond(cluster):
+    source, target = cluster.others(cluster.controller)
+    await create_topic_on(cluster, "t", source)
+    cluster.block_link(source, target)
     assert await reassign(cluster, (target,)) is None
 
-    for each in sources:
-        cluster.isolate(each)
+    cluster.isolate(source)
     assert await reassign(cluster, None) is None
 
-    assert sorted(state(cluster).replicas) == sorted(sources)
+    assert state(cluster).replicas == (source,)
+
+
+@on_cluster(SETTINGS | {"zookeeper.session.timeout.ms": "18000"}, brokers=5, delay_s=0.001)
+async def test_original_replicas_far_from_the_controller_get_the_time_to_respond(cluster):
+    sources = cluster.others(cluster.controller)[:2]
+    await with_target_in_sync(cluster, *sources)
+    slow_links = {frozenset((host_name(cluster.controller), host_name(each))) for each in sources}
+    cluster.world.network.delay = lambda *link: 1.0 if frozenset(link) in slow_links else 0.001
+
+    assert await reassign(cluster, None) is None
+
+
+@on_cluster(SETTINGS, brokers=5, delay_s=0.001)
+async def test_wait_for_hanging_replicas_does_not_block_the_controller(cluster):
+    sources = cluster.others(cluster.controller)[:2]
+    await with_target_in_sync(cluster, *sources)
+    for each in sources:
+        cluster.isolate(each)
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(reassign, cluster, None)
+        await trio.sleep(0.1)
+        with trio.fail_after(PROBE_TIMEOUT_S / 2):
+            await cluster.brokers[cluster.controller].controller.state_machine.elect([])

@@ -30,7 +30,8 @@ def slow_down_flushes(monkeypatch, broker_id, seconds=FLUSH_S):
 
 
 async def cut_power(cluster, broker_id):
-    cluster.kill(broker_id, disk=cluster.host(broker_id).disk.after_crash())
+    cluster.kill(broker_id)
+    cluster.host(broker_id).crash()
     await cluster.start(broker_id)
 
 

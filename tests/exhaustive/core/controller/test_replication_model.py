@@ -349,7 +349,9 @@ class History:
         topic = TopicImage("t", bytes(16), (self.partition,))
         with suppress(ApiError):  # No target replica is in sync.
             image = ClusterImage(brokers=self.known).with_topics([topic])
-            self.partition = plan_reassignment(image, "t", 0, target, allow_resize=True)
+            self.partition = plan_reassignment(
+                image, "t", 0, target, allow_resize=True, responsive=self._responsive()
+            )
 
     def complete_reassignment(self, _: int) -> None:
         self.partition = maybe_complete_reassignment(self.partition, self._incarnations(), self._responsive())

@@ -33,7 +33,7 @@ def partition(replicas: Replicas, isr: Replicas | None = None, leader: int | Non
 
 
 def reassign(before: PartitionImage, target: Replicas | None, resize: bool = True) -> PartitionImage:
-    return plan_reassignment(cluster(before), "t", 0, target, resize)
+    return plan_reassignment(cluster(before), "t", 0, target, resize, ALIVE)
 
 
 def test_reassignment_adds_the_target_replicas_and_then_removes_the_old_ones() -> None:
@@ -150,7 +150,7 @@ def test_out_of_sync_replica_that_stays_blocks_only_a_lower_replication_factor(
 
 def test_reassignment_of_an_unknown_partition_is_rejected() -> None:
     with pytest.raises(ApiError) as caught:
-        plan_reassignment(cluster(partition((1, 2))), "t", 1, (2, 3), True)
+        plan_reassignment(cluster(partition((1, 2))), "t", 1, (2, 3), True, ALIVE)
     assert caught.value.code is ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
 
 
@@ -177,18 +177,31 @@ def with_brokers(image, *changed, **fields):
 def test_cancellation_does_not_trust_a_leader_that_has_registered_after_a_power_cut():
     """The image can show the new registration before the controller has replaced that leader."""
     image = with_brokers(cluster(with_first_target_in_sync()), 1, incarnation=2)
-    with pytest.raises(ApiError, match=r"The replicas \[2\] may be the only ones"):
-        plan_reassignment(image, "t", 0, None, True)
+    with pytest.raises(ApiError, match=r"The replicas \[2, 3\] may be the only ones"):
+        plan_reassignment(image, "t", 0, None, True, ALIVE)
 
 
 @pytest.mark.parametrize("target", [None, (4,)], ids=["cancelled", "changed"])
 def test_only_intact_replica_is_not_dropped(target):
-    image = with_brokers(cluster(with_first_target_in_sync()), 1, damaged=frozenset({("t", 0)}))
-    with pytest.raises(ApiError, match=r"Only the damaged replicas \[1\]"):
-        plan_reassignment(image, "t", 0, target, True)
+    image = with_brokers(cluster(with_first_target_in_sync()), 1, damaged={("t", 0): range(1)})
+    with pytest.raises(ApiError, match="is not marked as damaged"):
+        plan_reassignment(image, "t", 0, target, True, ALIVE)
 
 
 @pytest.mark.parametrize("damaged", [(2,), (1, 2)])
 def test_damaged_added_replica_can_be_dropped(damaged):
-    image = with_brokers(cluster(with_first_target_in_sync()), *damaged, damaged=frozenset({("t", 0)}))
-    assert plan_reassignment(image, "t", 0, None, True).replicas == (1,)
+    image = with_brokers(cluster(with_first_target_in_sync()), *damaged, damaged={("t", 0): range(1)})
+    assert plan_reassignment(image, "t", 0, None, True, ALIVE).replicas == (1,)
+
+
+@pytest.mark.parametrize(("responsive", "is_refused"), [({1}, False), ({2, 3, 4}, True)])
+def test_response_of_a_damaged_replica_does_not_let_an_intact_one_be_dropped(responsive, is_refused):
+    moving = reassign(partition((1, 2)), (3, 4))._replace(isr=(1, 2, 3))
+    image = with_brokers(cluster(moving), 2, damaged={("t", 0): range(1)})
+    with pytest.raises(ApiError, match="may be the only ones") if is_refused else nullcontext():
+        assert plan_reassignment(image, "t", 0, None, True, responsive).replicas == (1, 2)
+
+
+def test_change_that_keeps_the_added_replicas_needs_no_response():
+    image = cluster(with_first_target_in_sync())
+    assert plan_reassignment(image, "t", 0, (2, 3, 4), True, responsive=()).adding == (2, 3, 4)
