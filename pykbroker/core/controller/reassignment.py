@@ -34,6 +34,18 @@ from pykbroker.errors import ApiError
 from wire.errors import ErrorCode
 
 
+class NoWitness(ApiError):
+    """A request would delete replicas, and none that remains is known to have all committed records."""
+
+    def __init__(self, dropped: Collection[int]) -> None:
+        super().__init__(
+            ErrorCode.INVALID_REPLICA_ASSIGNMENT,
+            f"The replicas {sorted(dropped)} may be the only ones with all records. Try again when one of the others"
+            " is in sync, is not marked as damaged, and responds to the controller. If brokers are lost, keep these"
+            " replicas in the target, and run an unclean leader election first, which can lose records.",
+        )
+
+
 def is_reassigning(partition: PartitionImage) -> bool:
     return bool(partition.adding or partition.removing)
 
@@ -76,7 +88,7 @@ def plan_reassignment(
             raise ApiError(ErrorCode.NO_REASSIGNMENT_IN_PROGRESS)
         requested = original
     else:
-        check_target(image, requested, original)
+        check_target(image, requested, original, partition.replicas)
         damaged = image.damaged_replicas(topic, index)
         if damaged.issuperset(requested) and not damaged.issuperset(original):
             raise ApiError(
@@ -108,13 +120,7 @@ def plan_reassignment(
         )
     witnesses = possible_witnesses(image, topic, index, requested)
     if witnesses is not None and witnesses.isdisjoint(responsive):
-        dropped = sorted(set(partition.replicas).difference(replicas))
-        raise ApiError(
-            ErrorCode.INVALID_REPLICA_ASSIGNMENT,
-            f"The replicas {dropped} may be the only ones with all records. Try again when one of the others is in"
-            " sync, is not marked as damaged, and responds to the controller. An unclean leader election ends the"
-            " wait for lost brokers, but can lose records.",
-        )
+        raise NoWitness(set(partition.replicas).difference(replicas))
     return reassigning._replace(
         leader_epoch=partition.leader_epoch + 1, partition_epoch=partition.partition_epoch + 1
     )
@@ -138,10 +144,13 @@ def possible_witnesses(
     return witnesses - damaged if drops_intact_candidate else witnesses
 
 
-def check_target(image: ClusterImage, requested: Replicas, original: Replicas) -> None:
-    """Raise INVALID_REPLICA_ASSIGNMENT unless `requested` is a valid list of target replicas."""
+def check_target(image: ClusterImage, requested: Replicas, original: Replicas, current: Replicas) -> None:
+    """Raise INVALID_REPLICA_ASSIGNMENT unless `requested` is a valid list of target replicas.
+
+    A broker among the `current` replicas may be down, so that a target can change without deleting that replica.
+    """
     # A list of this length already contains a duplicate or an unknown broker.
-    requested = requested[: len(image.brokers) + len(original) + 1]
+    requested = requested[: len(image.brokers) + len(current) + 1]
     reason = None
     if not requested:
         reason = "Empty replica list specified in partition reassignment."
@@ -149,10 +158,12 @@ def check_target(image: ClusterImage, requested: Replicas, original: Replicas) -
         reason = f"Duplicate replica ids in partition reassignment replica list: {list(requested)}"
     elif min(requested) < 0:
         reason = f"Invalid broker id in replica list: {min(requested)}"
-    elif dead := [each for each in requested if each not in image.brokers and each not in original]:
+    elif dead := [each for each in requested if each not in image.brokers and each not in current]:
         reason = f"Replica assignment has brokers that are not alive: {dead}; the live brokers are {sorted(image.brokers)}"
     elif cordoned := [
-        each for each in requested if each not in original and is_cordoned(image, image.brokers[each])
+        each
+        for each in requested
+        if each not in original and each in image.brokers and is_cordoned(image, image.brokers[each])
     ]:
         reason = f"Replica assignment has brokers whose log directories are all cordoned: {cordoned}"
     if reason is not None:

@@ -32,6 +32,7 @@ from pykbroker.core.controller.assignment import Replicas
 from pykbroker.core.controller.config_rules import allows_unclean_election
 from pykbroker.core.controller.internal_topics import awaiting_min_isr
 from pykbroker.core.controller.partition_changes import can_move_to_preferred, imbalanced_partitions
+from pykbroker.core.controller.reassignment import NoWitness
 from pykbroker.errors import ApiError
 from pykbroker.server.cluster import broker_registration
 from pykbroker.server.cluster.cluster_writer import ClusterWriter
@@ -371,7 +372,9 @@ class Controller:
         rejected = [
             key
             for key, error in outcome.items()
-            if error is not None and error.code is ErrorCode.INVALID_REPLICA_ASSIGNMENT
+            if error is not None
+            and error.code is ErrorCode.INVALID_REPLICA_ASSIGNMENT
+            and not isinstance(error, NoWitness)
         ]
         if rejected:
             await self._discover_new_brokers()

@@ -365,8 +365,11 @@ class PartitionStateMachine:
                 elected = with_sole_leader(partition, leader, incarnations, last_epoch)
                 return elected if is_clean else elected._replace(leader_recovery_state=1)
 
-            after = map_partitions(image, change, {topic for topic, _ in chosen if topic in image.topics})
+            topics = {topic for topic, _ in chosen if topic in image.topics}
+            after = map_partitions(image, change, topics)
             await self._commit(after)
+            # A winner that is the whole target of a reassignment sends no ISR change that would complete it.
+            await self._complete_reassignments(topics)
             return [
                 (name, each.index)
                 for name, changed in diff_partitions(image, after).items()
@@ -515,8 +518,14 @@ class PartitionStateMachine:
                 await trio.lowlevel.checkpoint()
 
         # Ask outside the lock, so that a hanging broker does not block the controller.
-        await check.probe_one_of_each(groups)
-        return check.confirmed
+        while True:
+            await check.probe_one_of_each(groups)
+            silent = {group for group in groups if group.isdisjoint(check.confirmed)}
+            if not silent:
+                return check.confirmed
+            # The other responses have become old during that wait.
+            groups -= silent
+            check = self._writer.liveness_check(image)
 
     async def reassign_locked(
         self,

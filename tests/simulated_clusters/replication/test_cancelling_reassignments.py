@@ -4,12 +4,12 @@ import pytest
 import trio
 
 from pykbroker.core.cluster.image import NO_LEADER
-from pykbroker.server.cluster.liveness_check import PROBE_TIMEOUT_S
+from pykbroker.server.cluster.liveness_check import MAX_RESPONSE_S, PROBE_TIMEOUT_S
 from tests.support.seeds import seeded_random
-from tests.support.world.admin import create_topic_on
+from tests.support.world.admin import create_topic_on, elect_leader
 from tests.support.world.cluster import UNLIMITED_RETENTION, host_name
 from tests.support.world.decorators import on_cluster
-from tests.support.world.reassignment import reassign, state
+from tests.support.world.reassignment import KEY, reassign, state
 
 SETTINGS = UNLIMITED_RETENTION | {"auto.leader.rebalance.enable": "false"}
 REFUSAL = "may be the only ones with all records"
@@ -200,3 +200,67 @@ async def test_wait_for_hanging_replicas_does_not_block_the_controller(cluster):
         await trio.sleep(0.1)
         with trio.fail_after(PROBE_TIMEOUT_S / 2):
             await cluster.brokers[cluster.controller].controller.state_machine.elect([])
+
+
+@on_cluster(SETTINGS | {"zookeeper.session.timeout.ms": "18000"}, brokers=7, delay_s=0.001, within_s=400)
+async def test_response_does_not_count_after_the_wait_for_another_partition(cluster):
+    first, second, target, lagging, hanging, added = cluster.others(cluster.controller)
+    controller = cluster.brokers[cluster.controller].controller
+    await create_topic_on(cluster, "t", first, second)
+    await create_topic_on(cluster, "u", hanging)
+    for each in (first, second, target, hanging, added):
+        cluster.block_link(each, lagging)
+    await controller.reassign({KEY: (target, lagging), ("u", 0): (added, lagging)})
+    await cluster.wait_until(lambda: target in state(cluster).isr)
+    await cluster.wait_until(lambda: added in cluster.partition("u", known_by=cluster.controller).isr)
+    await cluster.produce("t", b"a")
+    cluster.isolate(hanging)
+
+    async def cut_power_soon():
+        await trio.sleep(1)
+        cut_power(cluster, first, second)
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(cut_power_soon)
+        outcome = await controller.state_machine.reassign({KEY: None, ("u", 0): None})
+
+    assert REFUSAL in str(outcome[KEY])
+    await cluster.wait_until(lambda: state(cluster).leader == target)
+    assert await cluster.consume("t") == [b"a"]
+
+
+@on_cluster(SETTINGS | {"zookeeper.session.timeout.ms": "18000"}, brokers=5, delay_s=0.001)
+async def test_refusal_is_not_retried(cluster):
+    """A second wait would bring the request close to a client's timeout. The time is virtual."""
+    sources = cluster.others(cluster.controller)[:2]
+    await with_target_in_sync(cluster, *sources)
+    for each in sources:
+        cluster.pause(each)
+
+    with trio.fail_after(2 * MAX_RESPONSE_S - 1):
+        outcome = await cluster.brokers[cluster.controller].controller.reassign({KEY: None})
+
+    assert REFUSAL in str(outcome[KEY])
+    for each in sources:
+        cluster.resume(each)
+
+
+@on_cluster(SETTINGS | {"min.insync.replicas": "2"}, brokers=6, delay_s=0.001, within_s=400)
+async def test_partition_recovers_after_the_loss_of_its_original_and_added_brokers(cluster):
+    *sources, added, first, second = cluster.others(cluster.controller)
+    await create_topic_on(cluster, "t", *sources)
+    for each in sources:
+        cluster.block_link(each, added)
+    assert await reassign(cluster, (added,)) is None
+    cut_power(cluster, *sources, added)
+    await trio.sleep(60)
+    assert REFUSAL in str(await reassign(cluster, (first, second)))
+
+    assert await reassign(cluster, (added, first, second)) is None
+    assert await elect_leader(cluster, "t", True) == 0
+    await cluster.wait_until(lambda: len(state(cluster).isr) == 2)
+    assert await reassign(cluster, (first, second)) is None
+
+    await cluster.wait_until(lambda: state(cluster).replicas == (first, second))
+    await cluster.produce("t", b"a")
+    assert await cluster.consume("t") == [b"a"]

@@ -8,7 +8,7 @@ from pykbroker.config.topic_settings import NEVER
 from pykbroker.server.controller.planned_changes import RESPONSE_TIMEOUT_S, SuccessorLags
 from pykbroker.server.partitions.log_flusher import LogFlusher
 from pykbroker.server.partitions.remaining_replica import FLUSH_TIMEOUT_S
-from tests.support.world.admin import TOPIC, alter_config, create_topic_on
+from tests.support.world.admin import TOPIC, alter_config, create_topic_on, elect_leader
 from tests.support.world.cluster import UNLIMITED_RETENTION, host_name
 from tests.support.world.decorators import on_cluster
 from tests.support.world.reassignment import KEY, reassign, state
@@ -226,3 +226,17 @@ async def test_replica_that_is_far_from_the_controller_gets_the_time_to_confirm(
     assert await reassign(cluster, (survivor,)) is None
 
     await wait_for_replicas(cluster, survivor)
+
+
+@on_cluster(SETTINGS, delay_s=0.001)
+async def test_unclean_election_completes_the_move_from_a_lost_broker(cluster):
+    lost, target = cluster.others(cluster.controller)
+    await create_topic_on(cluster, "t", lost)
+    cluster.kill(lost)
+    await trio.sleep(30)
+    assert await reassign(cluster, (target,)) is None
+    await trio.sleep(10)
+
+    assert await elect_leader(cluster, "t", True) == 0
+
+    await wait_for_replicas(cluster, target)

@@ -160,7 +160,7 @@ def test_target_is_valid_exactly_if_it_lists_distinct_live_or_original_replicas(
         for target in product(range(-1, 4), repeat=length):
             is_valid = 0 < length == len({*target} & {0, 1, *original})
             with nullcontext() if is_valid else pytest.raises(ApiError, match="INVALID_REPLICA_ASSIGNMENT"):
-                check_target(image, target, original)
+                check_target(image, target, original, current=original)
 
 
 def with_first_target_in_sync():
