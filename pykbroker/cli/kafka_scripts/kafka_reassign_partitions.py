@@ -159,7 +159,12 @@ def execute(
     if active and not additional:
         raise CommandError(REASSIGNMENT_ACTIVE)
     online = cluster.nodes()
-    if unknown := sorted({node for replicas in plan.values() for node in replicas} - {*online}):
+    # A broker that is down may keep its replica of a moving partition.
+    new_nodes: set[int] = set()
+    for partition, replicas in plan.items():
+        current = active[partition].replicas if partition in active else ()
+        new_nodes |= set(replicas).difference(current)
+    if unknown := sorted(new_nodes.difference(online)):
         raise CommandError(f"Unknown broker id {unknown[0]}; the brokers are {', '.join(map(str, online))}")
     assignment = fetch_assignment(cluster, (topic for topic, _ in plan))
     if missing := sorted(plan.keys() - assignment.keys()):

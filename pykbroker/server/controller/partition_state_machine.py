@@ -59,6 +59,7 @@ from pykbroker.core.controller.reassignment import (
     plan_reassignment,
     possible_witnesses,
     replica_assignment,
+    target_replicas,
 )
 from pykbroker.errors import ApiError
 from pykbroker.server.cluster.cluster_writer import ClusterWriter
@@ -365,16 +366,18 @@ class PartitionStateMachine:
                 elected = with_sole_leader(partition, leader, incarnations, last_epoch)
                 return elected if is_clean else elected._replace(leader_recovery_state=1)
 
-            topics = {topic for topic, _ in chosen if topic in image.topics}
-            after = map_partitions(image, change, topics)
+            after = map_partitions(image, change, {topic for topic, _ in chosen if topic in image.topics})
             await self._commit(after)
-            # A winner that is the whole target of a reassignment sends no ISR change that would complete it.
-            await self._complete_reassignments(topics)
-            return [
-                (name, each.index)
-                for name, changed in diff_partitions(image, after).items()
-                for each in changed
+            winners = [
+                (name, each) for name, changed in diff_partitions(image, after).items() for each in changed
             ]
+
+            # A winner that is the whole target of a reassignment sends no ISR change that would complete it.
+            # Other moves wait for that change, because their winner may not have flushed its records yet.
+            await self._complete_reassignments(
+                {name for name, each in winners if target_replicas(each) == (each.leader,)}
+            )
+            return [(name, each.index) for name, each in winners]
 
     async def controlled_shutdown(self, broker_id: int, broker_epoch: int) -> list[TopicPartition]:
         """Move a broker's leaderships away and remove it from the ISRs (ControlledShutdown).

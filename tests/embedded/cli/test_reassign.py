@@ -110,6 +110,32 @@ def test_kafka_reassign_partitions_executes_a_plan(run_plain: Run, cluster: Clus
     )
 
 
+def test_new_target_may_keep_a_replica_whose_broker_is_down(run_plain, tmp_path):
+    with Cluster(4) as cluster:
+        where = ("--bootstrap-server", cluster.bootstrap_servers)
+
+        def execute(*replicas):
+            plan = {"version": 1, "partitions": [{"topic": "t", "partition": 0, "replicas": replicas}]}
+            (tmp_path / "plan.json").write_text(json.dumps(plan))
+            options = ("--execute", "--additional", "--reassignment-json-file", str(tmp_path / "plan.json"))
+            return run_plain("kafka-reassign-partitions", *options, *where)
+
+        # The move cannot complete, because its source is down.
+        assert (
+            run_plain("kafka-topics", "--create", "--topic", "t", "--replica-assignment", "2", *where).code
+            == 0
+        )
+        cluster.kill(2)
+        eventually(lambda: cluster.leader_id("t") is None)
+        assert execute(3).code == 0
+        cluster.kill(3)
+        eventually(lambda: "the brokers are 0, 1\n" in execute(7).err)
+
+        assert execute(3, 1).code == 0
+        with ClusterClient.bootstrap(cluster.bootstrap_servers, None) as client:
+            assert sorted(list_reassignments(client)["t", 0].adding) == [1, 3]
+
+
 def test_kafka_reassign_partitions_generates_a_plan(run_plain: Run, cluster: Cluster, tmp_path: Path) -> None:
     where = ("--bootstrap-server", cluster.bootstrap_servers)
     run_plain("topic", "create", "planned", "--partitions", "2", "--replicas", "1", *where)

@@ -9,7 +9,7 @@ from tests.support.seeds import seeded_random
 from tests.support.world.admin import create_topic_on, elect_leader
 from tests.support.world.cluster import UNLIMITED_RETENTION, host_name
 from tests.support.world.decorators import on_cluster
-from tests.support.world.reassignment import KEY, reassign, state
+from tests.support.world.reassignment import KEY, assert_readable, reassign, state
 
 SETTINGS = UNLIMITED_RETENTION | {"auto.leader.rebalance.enable": "false"}
 REFUSAL = "may be the only ones with all records"
@@ -55,7 +55,7 @@ async def test_only_replica_leads_again_after_its_move_is_taken_back(cluster, is
 
     assert await reassign(cluster, None if is_cancelled else (source,)) is None
     await cluster.wait_until(lambda: state(cluster).leader == source)
-    assert await cluster.consume("t") == [b"a"]
+    await assert_readable(cluster, b"a")
 
 
 @on_cluster(SETTINGS, brokers=4, delay_s=0.001, within_s=400)
@@ -72,7 +72,7 @@ async def test_cancellation_keeps_the_offline_replica_that_has_all_records(clust
     assert REFUSAL in str(error)
 
     await cluster.start(target)
-    assert await cluster.consume("t") == [b"a", b"b"]
+    await assert_readable(cluster, b"a", b"b")
 
 
 @on_cluster(SETTINGS, brokers=4, delay_s=0.001, within_s=400)
@@ -92,7 +92,7 @@ async def test_cancellation_does_not_elect_a_replica_that_has_lost_power(cluster
 
     cluster.heal()
     await trio.sleep(60)
-    assert await cluster.consume("t") == [b"a", b"b"]
+    await assert_readable(cluster, b"a", b"b")
 
 
 @pytest.mark.parametrize("is_cancelled", [True, False], ids=["cancelled", "changed"])
@@ -108,7 +108,7 @@ async def test_added_replica_stays_while_the_original_ones_have_just_lost_power(
     for each in sources:
         await cluster.start(each)
 
-    assert await cluster.consume("t") == [b"a", b"b"]
+    await assert_readable(cluster, b"a", b"b")
     assert REFUSAL in str(error)
 
 
@@ -125,7 +125,7 @@ async def test_one_hanging_original_replica_does_not_prevent_a_cancellation(clus
 
     assert sorted(state(cluster).replicas) == sorted(sources)
     cluster.resume(sources[position])
-    assert await cluster.consume("t") == [b"a", b"b"]
+    await assert_readable(cluster, b"a", b"b")
 
 
 @on_cluster(SETTINGS, brokers=5, delay_s=0.001)
@@ -161,7 +161,7 @@ async def test_added_replica_outside_the_isr_stays_if_it_may_have_the_only_copy(
         error = await reassign(cluster, None)
     await cluster.start(target)
 
-    assert await cluster.consume("t") == [b"a", b"b"]
+    await assert_readable(cluster, b"a", b"b")
     assert REFUSAL in str(error)
 
 
@@ -226,7 +226,7 @@ async def test_response_does_not_count_after_the_wait_for_another_partition(clus
 
     assert REFUSAL in str(outcome[KEY])
     await cluster.wait_until(lambda: state(cluster).leader == target)
-    assert await cluster.consume("t") == [b"a"]
+    await assert_readable(cluster, b"a")
 
 
 @on_cluster(SETTINGS | {"zookeeper.session.timeout.ms": "18000"}, brokers=5, delay_s=0.001)
@@ -263,4 +263,4 @@ async def test_partition_recovers_after_the_loss_of_its_original_and_added_broke
 
     await cluster.wait_until(lambda: state(cluster).replicas == (first, second))
     await cluster.produce("t", b"a")
-    assert await cluster.consume("t") == [b"a"]
+    await assert_readable(cluster, b"a")

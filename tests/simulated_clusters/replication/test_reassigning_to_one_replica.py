@@ -5,17 +5,19 @@ import trio
 
 from pykbroker.api.handlers import update_metadata
 from pykbroker.config.topic_settings import NEVER
+from pykbroker.core.cluster.image import NO_LEADER
 from pykbroker.server.controller.planned_changes import RESPONSE_TIMEOUT_S, SuccessorLags
 from pykbroker.server.partitions.log_flusher import LogFlusher
 from pykbroker.server.partitions.remaining_replica import FLUSH_TIMEOUT_S
 from tests.support.world.admin import TOPIC, alter_config, create_topic_on, elect_leader
 from tests.support.world.cluster import UNLIMITED_RETENTION, host_name
 from tests.support.world.decorators import on_cluster
-from tests.support.world.reassignment import KEY, reassign, state
+from tests.support.world.reassignment import KEY, assert_readable, reassign, state
 from wire.records.record import Record, build_batch
 
 SETTINGS = UNLIMITED_RETENTION | {"auto.leader.rebalance.enable": "false"}
 FLUSH_S = 8
+FIRST_SEGMENT = "/data/log/t-0/00000000000000000000.log"
 
 
 def slow_down_flushes(monkeypatch, broker_id, seconds=FLUSH_S):
@@ -240,3 +242,43 @@ async def test_unclean_election_completes_the_move_from_a_lost_broker(cluster):
     assert await elect_leader(cluster, "t", True) == 0
 
     await wait_for_replicas(cluster, target)
+
+
+@on_cluster(SETTINGS, brokers=5, delay_s=0.001, within_s=900)
+async def test_flushed_replica_is_not_deleted_when_an_added_one_wins_a_log_comparison(cluster, monkeypatch):
+    controller = cluster.controller
+    flushed, *staying, added = cluster.others(controller)
+    originals = flushed, *staying
+    await create_topic_on(cluster, "t", *originals)
+    await cluster.produce("t", b"a")
+    await cluster.brokers[flushed].replicas.partition(*KEY).flush()
+    assert await reassign(cluster, (added, *staying)) is None
+
+    # The original replicas lose power when the added one has the record, but has not joined the ISR yet.
+    added_disk = cluster.host(added).disk
+    await cluster.wait_until(lambda: bool(added_disk.contents().get(FIRST_SEGMENT)), interval_s=0.0002)
+    for each in originals:
+        cluster.isolate(each)
+    for each in originals:
+        cluster.kill(each)
+        cluster.host(each).crash()
+    await trio.sleep(40)
+    cluster.heal()
+    if cluster.controller != controller:
+        await cluster.elect_controller(controller)
+
+    # The added replica wins, and loses power before its flush has ended or a follower has caught up.
+    slow_down_flushes(monkeypatch, added)
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(cluster.start, *originals)
+        await cluster.wait_until(lambda: state(cluster).leader != NO_LEADER, interval_s=0.001)
+        assert state(cluster).leader == added
+        for each in originals:
+            cluster.block_link(each, added)
+        await trio.sleep(1)
+        monkeypatch.undo()
+        await cut_power(cluster, added)
+    cluster.heal()
+
+    await wait_for_replicas(cluster, added, *staying)
+    await assert_readable(cluster, b"a")

@@ -415,10 +415,12 @@ class Cluster:
         """Return the IDs of all other running brokers."""
         return [each for each in self.brokers if each != broker_id]
 
-    async def wait_until(self, condition: Callable[[], bool], seconds: float = 60) -> None:
+    async def wait_until(
+        self, condition: Callable[[], bool], seconds: float = 60, interval_s: float = 0.05
+    ) -> None:
         with trio.fail_after(seconds):
             while not condition():  # noqa: ASYNC110 - the brokers signal no event for arbitrary conditions
-                await trio.sleep(0.05)
+                await trio.sleep(interval_s)
 
     async def wait_until_in_sync(self, *topics: str) -> None:
         """Wait until every broker that was ever started is in the ISR of each topic's partition 0."""
