@@ -109,10 +109,10 @@ def test_group_survives_a_restart(
         group.wait_assignment_sizes(2, 2)
         sent = driver.produce(topic, [Message(b"a", partition=i % 4) for i in range(100)])
         group.wait_processed(100)
-        # In ZooKeeper mode, a broker responds before the controller has sent it the topics.
+        # In ZooKeeper mode, a broker responds before the controller has sent it the topics, or elected their leaders.
         if broker_info.line == "3.9":
             for member in group.members:
-                member.ignored_errors = (ErrorCode.UNKNOWN_TOPIC_OR_PARTITION,)
+                member.ignored_errors = (ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, ErrorCode.LEADER_NOT_AVAILABLE)
         interruption(own_broker)
         make_topic.wait_for_leaders(topic, 4)
         sent += driver.produce(topic, [Message(b"b", partition=i % 4) for i in range(100)])

@@ -225,12 +225,17 @@ class KafkaPythonDriver(base.Driver):
             while not member.leaving.is_set():
                 try:
                     member.polled(_received(consumer.poll(timeout_ms=POLL_MS)))
+                    if member.has_uncommitted:
+                        _try_commit(consumer, member)
                 # kafka-python sometimes raises this while the broker is down, and then recovers.
                 except KafkaConnectionError:
                     member.leaving.wait(0.05)
                     continue
-                if member.has_uncommitted:
-                    _try_commit(consumer, member)
+                except BrokerResponseError as error:
+                    if error.errno not in member.ignored_errors:
+                        raise
+                    member.leaving.wait(0.05)
+                    continue
                 member.set_assignment(tp.partition for tp in consumer.assignment())
 
     def commit(self, group: str, topic: str, offsets: dict[int, int]) -> None:
