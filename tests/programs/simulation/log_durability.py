@@ -28,6 +28,7 @@ from dataclasses import dataclass, field
 
 from pykbroker.assembly.broker import Broker
 from pykbroker.base.partition_ids import TopicPartition
+from pykbroker.core.cluster.znodes import deleted_logs_path
 from pykbroker.errors import StartError
 from pykbroker.log.checkpoints import (
     CLEAN_SHUTDOWN,
@@ -265,6 +266,9 @@ class LogDurabilityCheck:
         """Check that the logs of a deleted topic cannot return, once the metadata store has forgotten the topic."""
         for partition in [each for each in watch.logs if each.closed]:
             if topic_id_of(self._cluster, partition.topic) is not None:
+                continue
+            # When the name is freed for a new topic, this znode takes over the list of the remaining logs.
+            if deleted_logs_path(partition.topic_id) in self._cluster.znodes.tree.nodes:
                 continue
             path = watch.logs.pop(partition).log.path
             if watch.disk.exists(path):

@@ -135,6 +135,7 @@ class MovingClient(RetryingClient):
 
     async def finish(self) -> None:
         with trio.move_on_after(END_S * (CALM_MOVES + 2)):
+            await self._recover_partitions_without_logs()
             await self._move(self._draw_targets())
             for writer in self._writers:
                 await writer.wait_until_writable()
@@ -144,6 +145,14 @@ class MovingClient(RetryingClient):
             await self._check(calm_since_s, max([calm_since_s, *silent_s]))
             return
         raise InvariantViolation(f"{MOVING_TOPIC} did not become writable and readable again")
+
+    async def _recover_partitions_without_logs(self) -> None:
+        """Run the unclean election that the manual prescribes when the only in-sync replica has lost its disk."""
+        while lost := [each.index for each in self._states() if not each.isr]:
+            self._log(f"electing unclean leaders for the partitions {lost} of {MOVING_TOPIC}")
+            rows = [TopicPartitions(topic=MOVING_TOPIC, partitions=lost)]
+            await self._request_controller("ElectLeaders", 2, election_type=1, topic_partitions=rows)
+            await trio.sleep(PAUSE_S)
 
     async def _move_while_writing(self) -> None:
         async with trio.open_nursery() as nursery:
