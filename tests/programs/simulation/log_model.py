@@ -35,8 +35,11 @@ def stored_batches(log: Log) -> list[Batch]:
     disk = log.pool.files
     assert isinstance(disk, MemoryDisk)
     batches = []
-    for segment in log.segments:
-        if segment.size:
+    obsolete_count = log.segments.index_of(log.log_start_offset)
+    for number, segment in enumerate(log.segments):
+        # A disk error can interrupt the deletion of a segment before the log start offset. The log resumes it later.
+        is_half_deleted = number < obsolete_count and not disk.exists(segment.handle.path)
+        if segment.size and not is_half_deleted:
             data = bytes(disk.inode(segment.handle.path).data[: segment.size])
             batches += [Batch(header, data[at : at + header.size]) for at, header in iterate_batches(data)]
     return batches
