@@ -8,6 +8,7 @@ from confluent_kafka import Consumer
 
 from pykbroker.errors import ApiError
 from pykbroker.testing import Broker, Cluster, KafkaTestWarning
+from tests.support.share_consumers import count_fetching_members
 from tests.support.waiting import eventually
 
 ORDER = {"type": "record", "name": "Order", "fields": [{"name": "id", "type": "int"}]}
@@ -58,7 +59,7 @@ def test_offsets_of_a_share_group_are_rejected_with_the_reason(broker):
     consumer = confluent_kafka.ShareConsumer(broker.client_settings() | {"group.id": "g"})
     try:
         consumer.subscribe(["orders"])
-        eventually(lambda: consumer.poll(0.1) or "g" in broker.groups)
+        eventually(lambda: consumer.poll(0.1) or count_fetching_members(broker))
     finally:
         consumer.close()
     with pytest.raises(ApiError, match="g is a share group"):

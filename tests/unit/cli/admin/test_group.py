@@ -24,6 +24,7 @@ from pykbroker.tools.client.group_requests import MAX_GROUPS_PER_REQUEST, send_t
 from pykbroker.tools.client.offset_target import Target, disambiguate, parse_target
 from tests.support.cli.fixtures import Run
 from tests.support.cli.groups import active_consumer, create_lagging_group
+from tests.support.share_consumers import count_fetching_members
 from tests.support.waiting import DEADLINE_S, eventually
 from wire.messages.streams_group_heartbeat import (
     StreamsGroupHeartbeatRequest,
@@ -316,7 +317,7 @@ def test_share_group_is_described_and_reset(run: Run, broker: Broker) -> None:
     first.subscribe(["orders"])
     second.subscribe(["orders"])
     eventually(lambda: first.poll(0.1) or second.poll(0.1))
-    while len(broker.groups["workers"].members) < 2:
+    while count_fetching_members(broker) < 2:
         first.poll(0.1)
         second.poll(0.1)
     first.commit_sync()
