@@ -169,7 +169,7 @@ async def test_dead_letter_waits_while_its_topic_is_offline(cluster: Cluster) ->
     assert await member.poll((1, 1, ACCEPT)) == [(1, 1)]
 
     await cluster.start(1)
-    await cluster.leader("dlq.g")
+    await cluster.wait_until(lambda: cluster.brokers[1].replicas.partition("dlq.g", 0).is_leader)
     assert await wait_for_dead_letters(cluster) == [b"0"]
 
 
