@@ -23,6 +23,7 @@ ALLOWED = {
         "kio does not support this Python",
     ),
     "The newest confluent-kafka runs it; this is the oldest.": (
+        "older clients cannot close a producer",
         "older clients fail the whole batch",
         "this version of the client has no share groups",
     ),
