@@ -128,7 +128,10 @@ def test_every_acknowledged_write_and_snapshot_is_recoverable(
 
     async def main() -> None:
         disk: MemoryDisk = ObservedDisk()
-        for _ in range(PROCESSES):
+        for finished in range(3 * PROCESSES):
+            # Early faults can leave a history with few writes, which is then extended.
+            if finished >= PROCESSES and len(acknowledged) > PROCESSES:
+                break
             process = Process(disk, "/log" if seed % 2 else None, SNAPSHOT_INTERVALS[seed // 2], rng)
             assert acknowledged <= process.database.tree.nodes.keys()
             await process.run()
