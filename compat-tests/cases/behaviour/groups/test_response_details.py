@@ -200,10 +200,14 @@ def test_share_offsets_name_the_partition(kafka: Kafka) -> None:
     def request(api: Any, **fields: Any) -> Any:
         return make(api, {"group_id": group, "topics": [{"topic_name": topic.name} | fields]})
 
-    altered = kafka.request(
-        request(AlterShareGroupOffsetsRequest, partitions=[{"partition_index": 1, "start_offset": 0}])
-    )
-    assert positions(altered) == [(topic.id, 1)]
+    def alter() -> Any:
+        partitions = [{"partition_index": 1, "start_offset": 0}]
+        response = kafka.request(request(AlterShareGroupOffsetsRequest, partitions=partitions))
+        assert [row.error_code for each in response.responses for row in each.partitions] == [0]
+        return response
+
+    # The coordinator may learn of the new topic later than its leader.
+    assert positions(eventually(alter)) == [(topic.id, 1)]
     fields = {"groups": [{"group_id": group, "topics": [{"topic_name": topic.name, "partitions": [1]}]}]}
     (found,) = kafka.request(make(DescribeShareGroupOffsetsRequest, fields)).groups
     rows = [(bytes(each.topic_id), row.partition_index) for each in found.topics for row in each.partitions]
