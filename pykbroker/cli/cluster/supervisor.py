@@ -41,6 +41,8 @@ from pykbroker.config.data_directory import ignored_by_git, reject_broker_direct
 from pykbroker.config.listeners import broker_listeners
 from pykbroker.config.loading import NamedOptions, load, parse_listen_option
 from pykbroker.config.metadata_exposure import is_security_configured
+from pykbroker.core.cluster.topics import SHARE_GROUP_STATE_TOPIC
+from pykbroker.core.controller.internal_topics import MIN_ISR_SETTINGS, REPLICATION_SETTINGS, min_isr
 from pykbroker.errors import ExitCode, StartError
 from pykbroker.log.directories.log_dir import read_meta_properties
 from pykbroker.server.net.binding import bind_option
@@ -165,6 +167,19 @@ def known_cluster_id(files: Files, data_dir: str, brokers: int) -> list[str]:
     return []
 
 
+def share_state_variables(plan: ClusterPlan) -> dict[str, str]:
+    """Set the minimum ISR that the share state topic gets by default, so that DescribeConfigs reports it."""
+    try:
+        config = load(None, plan.environ(), plan.sets, NamedOptions(plan.listen)).config
+    except StartError:  # The brokers fail too, and report the error.
+        return {}
+    topic = SHARE_GROUP_STATE_TOPIC
+    if config.is_set(MIN_ISR_SETTINGS[topic]):
+        return {}
+    value = min_isr(topic, config, config.integer(REPLICATION_SETTINGS[topic]))
+    return {"KAFKA_SHARE_COORDINATOR_STATE_TOPIC_MIN_ISR": str(value)}
+
+
 def broker_processes(plan: ClusterPlan, server: MetadataServer, files: Files) -> list[ClusterProcess]:
     name, host, port, _ = parse_listen_option(plan.listen)
     scheme = f"{name}://" if "://" in plan.listen else ""
@@ -176,6 +191,7 @@ def broker_processes(plan: ClusterPlan, server: MetadataServer, files: Files) ->
         if not config.value("advertised.listeners"):
             advertised_host = host
         host = LOCALHOST
+    environ = plan.environ() | share_state_variables(plan) | server.broker_variables
 
     def broker(number: int) -> ClusterProcess:
         options = {
@@ -196,7 +212,7 @@ def broker_processes(plan: ClusterPlan, server: MetadataServer, files: Files) ->
             f"{bracket_host(host)}:{broker_port}",
             lambda listen: ["serve", f"--listen={scheme}{listen}", *arguments],
             number,
-            plan.environ() | server.broker_variables,
+            environ,
         )
 
     return [*map(broker, range(plan.brokers))]
