@@ -131,7 +131,7 @@ def repair_keeps_the_old_segments_durably(disk: FlushOmittingDisk) -> None:
     move = move_switch.begin_repair(manager, log, bytes(16), 1000)
     move.keeps_old_segments = True
     fill(move.future_log)
-    move_switch.replace(manager, move, bytes(16))
+    move_switch.replace(manager, move)
     move_switch.quarantine_old_files(manager, move, bytes(16))
     assert_durable(disk, ".cut")
 

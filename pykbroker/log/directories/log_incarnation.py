@@ -30,8 +30,9 @@ that it can report one that is no longer configured.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Container, Iterable, Mapping
 from contextlib import suppress
+from itertools import chain
 from typing import NamedTuple
 
 from pykbroker.base.machine.files import Files
@@ -39,7 +40,7 @@ from pykbroker.base.partition_ids import TopicPartition
 from pykbroker.config.properties import parse_properties
 from pykbroker.log.checkpoints import RECOVERY_POINTS, read_offsets
 from pykbroker.log.directories.log_dir import LogDir, start_errors
-from pykbroker.log.directories.log_names import FUTURE, parse_log_name
+from pykbroker.log.directories.log_names import DELETE, FUTURE, STRAY, parse_log_name, unique_id_of
 from pykbroker.log.segments.segment import LOG_SUFFIX
 
 RUN_FILE = "pykbroker.run"
@@ -190,9 +191,14 @@ def compare_with_last_run(
     intact: set[TopicPartition] = set()
     outdated: dict[TopicPartition, int] = {}
     recorded: set[TopicPartition] = set()
+    names = {
+        each.path: [name for name, is_directory in files.listdir(each.path) if is_directory]
+        for each in directories
+    }
+    switched = {unique_id_of(name) for name in chain(*names.values()) if name.endswith((DELETE, STRAY))}
     for directory in directories:
         run = read_run(files, directory.path)
-        logs = _logs_in(files, directory.path)
+        logs = _logs_in(directory.path, names[directory.path], switched)
         if NO_RUN < run < last.run:
             outdated |= dict.fromkeys(logs, run)
             continue
@@ -206,15 +212,17 @@ def compare_with_last_run(
     return RunComparison(frozenset(intact), outdated, removed if is_same and not outdated else None)
 
 
-def _logs_in(files: Files, directory: str) -> dict[TopicPartition, str]:
-    """Return the path of each log. After an interrupted move, a future log on its own counts as the log (move_switch.py)."""
+def _logs_in(directory: str, names: Iterable[str], switched: Container[str]) -> dict[TopicPartition, str]:
+    """Return the path of each log among the subdirectories `names`.
+
+    A future log counts only if its ID is in `switched`, the IDs of the renamed logs, because only then is it known to
+    be complete (move_switch.py).
+    """
     logs: dict[TopicPartition, str] = {}
-    for name, is_directory in files.listdir(directory):
-        is_future = name.endswith(FUTURE)
-        key = parse_log_name(name.rpartition(".")[0] if is_future else name)
-        if not is_directory or key is None:
-            continue
-        if not is_future or key not in logs:
+    for name in names:
+        is_complete_copy = name.endswith(FUTURE) and unique_id_of(name) in switched
+        key = parse_log_name(name.rpartition(".")[0] if is_complete_copy else name)
+        if key is not None and (not is_complete_copy or key not in logs):
             logs[key] = f"{directory}/{name}"
     return logs
 

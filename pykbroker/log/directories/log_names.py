@@ -44,3 +44,8 @@ def marked_path(path: str, unique: bytes, mark: str) -> str:
     topic, partition = name.rsplit("-", 1)
     suffix = f"-{partition}.{unique.hex()}{mark}"
     return f"{parent}/{topic[: NAME_MAX - len(suffix)]}{suffix}"
+
+
+def unique_id_of(name: str) -> str:
+    """Return the <id> in a marked name."""
+    return name.rpartition(".")[2].partition("-")[0]

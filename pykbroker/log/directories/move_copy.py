@@ -33,10 +33,12 @@ class LogMove:
         renamed_path: The current log's temporary path while it has given up its name to the future log (move_switch.py).
         is_repair: The log stays in its directory, and server/upkeep/repair fills the future log instead of `step`.
         keeps_old_segments: The repaired log may lack records of the old one.
+        unique: The ID in the name of the future log, and of the old log after the switch.
         stray_path: Where the switch of a repair has put the old log, if that has files to keep.
     """
 
-    def __init__(self, log: Log, destination: LogDir, future_log: Log) -> None:
+    def __init__(self, log: Log, destination: LogDir, future_log: Log, unique: bytes) -> None:
+        self.unique = unique
         self.log = log
         self.destination = destination
         self.future_log = future_log

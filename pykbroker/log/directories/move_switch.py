@@ -7,6 +7,9 @@ log takes its name. So startup always finds one of three states:
     only the future log          the current log was already renamed, so the future log is complete and replaces it
     only the current log         the move has finished, or never started
 
+A future log is also alone if the current log was lost during the move, for example with its disk. It then replaces that
+log too, but may lack records. To tell the two apart, the renamed log gets the future log's ID (log_incarnation.py).
+
 A repair is a move within one directory, which only the damage marker starts again. If its old log has files to keep, that
 is renamed to -stray instead, until those files are in the new log's quarantine. A crash in between leaves them there.
 
@@ -55,7 +58,7 @@ def begin(dirs: LogManager, log: Log, destination: LogDir, unique: bytes, now_ms
         if log.topic_id is not None:
             future_log.set_topic_id(log.topic_id)
         on_failure.pop_all()
-    move = LogMove(log, destination, future_log)
+    move = LogMove(log, destination, future_log, unique)
     dirs.moves[log.topic, log.partition] = move
     return move
 
@@ -90,7 +93,7 @@ def _discard(dirs: LogManager, future_path: str) -> None:
     dirs.pending_deletion.append(deleted_path)
 
 
-def replace(dirs: LogManager, move: LogMove, unique: bytes) -> Log:
+def replace(dirs: LogManager, move: LogMove) -> Log:
     """Replace the current log with the future log, which must have caught up. Return it under its final name.
 
     Raises:
@@ -109,7 +112,7 @@ def replace(dirs: LogManager, move: LogMove, unique: bytes) -> Log:
     has_files_to_keep = move.is_repair and (move.keeps_old_segments or list_quarantine(old.files, old.path))
     dirs.cap_checkpoints(key, future_log.recovery_point, keeps_log_start=True)
     path = log_path(to, key)
-    renamed_path = marked_path(old.path, unique, STRAY if has_files_to_keep else DELETE)
+    renamed_path = marked_path(old.path, move.unique, STRAY if has_files_to_keep else DELETE)
     move_directory(dirs.files, old.path, renamed_path)
     with ExitStack() as undo:
         move.renamed_path = renamed_path

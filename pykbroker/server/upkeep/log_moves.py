@@ -153,7 +153,7 @@ class LogMoves:
                     flushes += 1
                     await self._flush(move.future_log)
                 else:
-                    log = move_switch.replace(self._log_dirs, move, self._clock.random_bytes(16))
+                    log = move_switch.replace(self._log_dirs, move)
                     partition.replace_log(log)
                     return log
 

@@ -97,7 +97,7 @@ def move_log(manager: LogManager, log: Log, path: str) -> Log:
     while move.step(1000):
         pass
     move.future_log.flush()
-    moved = move_switch.replace(manager, move, unique)
+    moved = move_switch.replace(manager, move)
     manager.sync_names()
     return moved
 

@@ -204,7 +204,7 @@ class History:
         move.sync_topic_id()
         while move.step(0):
             pass
-        partition.replace_log(move_switch.replace(dirs, move, self.rng.randbytes(16)))
+        partition.replace_log(move_switch.replace(dirs, move))
 
     def change_acls(self):
         self.denied = self.rng.choice(((), (), ("alone",)))

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from pykbroker.core.cluster import broker_znodes
 from pykbroker.log.checkpoints import RECOVERY_POINTS, format_offsets
 from pykbroker.log.directories import log_incarnation
@@ -39,12 +41,35 @@ def test_outdated_and_missing_directories_are_detected() -> None:
 
 def test_log_listed_in_a_checkpoint_but_absent_is_reported_missing() -> None:
     disk = MemoryDisk()
-    here = directory(disk, "/a", "t-0", "u.v-1.0123456789abcdef0123456789abcdef-future", run=7)
-    checkpointed = {("t", 0): 5, ("t", 1): 5, ("u.v", 1): 5}
-    disk.atomic_write(f"/a/{RECOVERY_POINTS}", format_offsets(checkpointed))
+    here = directory(disk, "/a", "t-0", run=7)
+    disk.atomic_write(f"/a/{RECOVERY_POINTS}", format_offsets({("t", 0): 5, ("t", 1): 5}))
     found = log_incarnation.compare_with_last_run(disk, [here], LastRun(7, 1))
     assert found is not None
-    assert found.missing == {("t", 1)}  # u.v-1 was being moved to another directory.
+    assert found.missing == {("t", 1)}
+
+
+@pytest.mark.parametrize(
+    ("old_logs", "missing"),
+    [
+        (["u.v-1.abcd-delete"], set()),
+        (["u.v-1.abcd-stray"], set()),
+        (["u.v-1.0123-delete"], {("u.v", 1)}),
+        ([], {("u.v", 1)}),
+    ],
+    ids=["switched", "switched by a repair", "left by another move", "lost"],
+)
+def test_future_log_is_intact_only_if_its_move_has_renamed_the_old_log(old_logs, missing) -> None:
+    disk = MemoryDisk()
+    dirs = [directory(disk, "/a", *old_logs, run=7), directory(disk, "/b", "u.v-1.abcd-future", run=7)]
+    disk.atomic_write(f"/a/{RECOVERY_POINTS}", format_offsets({("u.v", 1): 5}))
+    found = log_incarnation.compare_with_last_run(disk, dirs, LastRun(7, 2))
+    assert (set() if found is None else found.missing) == missing
+
+
+def test_future_log_does_not_make_an_outdated_log_intact() -> None:
+    disk = MemoryDisk()
+    dirs = [directory(disk, "/a", "t-0", run=6), directory(disk, "/b", "t-0.abcd-future", run=7)]
+    assert log_incarnation.compare_with_last_run(disk, dirs, LastRun(7, 2)) == (set(), {("t", 0): 6}, None)
 
 
 def test_directory_without_a_run_number_is_intact() -> None:

@@ -98,7 +98,7 @@ def test_moved_log_includes_concurrent_appends_truncations_and_deletions(disk: M
             log.increment_log_start_offset(offset)
     catch_up(move)
     expected = log.log_start_offset, log.log_end_offset, log.truncations, key_values(log)
-    new = move_switch.replace(manager, move, UNIQUE)
+    new = move_switch.replace(manager, move)
     assert (new.log_start_offset, new.log_end_offset, new.truncations, key_values(new)) == expected
     assert [each.logs for each in manager.dirs] == [{}, {("t", 0): new}] == [{}, manager.logs]
     assert (new.topic_id, manager.moves, manager.purge()) == (TOPIC_ID, {}, 1)
@@ -111,7 +111,7 @@ def test_crash_at_any_step_of_the_switch_leaves_one_complete_log(disk: MemoryDis
     catch_up(move)
     expected, rng, crashed = key_values(move.log), seeded_random(0), list[MemoryDisk]()
     disk.before = lambda kind: crashed.extend((disk.after_kill(), disk.after_crash(rng)))
-    move_switch.replace(manager, move, UNIQUE)
+    move_switch.replace(manager, move)
     outcomes = set()
     for each in crashed:
         each.before = lambda kind: None
@@ -138,7 +138,7 @@ def test_disk_error_at_any_step_of_the_switch_loses_no_record(keeps_failing: boo
 
         disk.before = inject
         with suppress(OSError):
-            log = move_switch.replace(manager, move, UNIQUE)
+            log = move_switch.replace(manager, move)
         if move.renamed_path is not None:
             move_switch.roll_back(manager, move)
         disk.before = lambda kind: None
@@ -166,7 +166,7 @@ def test_cancel_keeps_the_future_log_while_it_is_the_only_copy(disk: MemoryDisk)
     expected = key_values(move.log)
     disk.renames_left = 1
     with pytest.raises(OSError, match="space"):
-        move_switch.replace(manager, move, UNIQUE)
+        move_switch.replace(manager, move)
     disk.renames_left = None
     move_switch.cancel(manager, move)
     manager.purge()
@@ -247,7 +247,7 @@ def test_unreadable_directory_is_described_with_an_error_and_unknown_sizes(
 def test_flush_after_the_switch_makes_the_switch_durable(disk: MemoryDisk) -> None:
     manager, move = begin_move(disk)
     catch_up(move)
-    log = move_switch.replace(manager, move, UNIQUE)
+    log = move_switch.replace(manager, move)
     append(log)
 
     log.flush()
@@ -260,7 +260,7 @@ def test_recovery_point_after_the_switch_holds_if_a_power_cut_undoes_it(disk: Me
     append(move.log)
     catch_up(move)
 
-    log = move_switch.replace(manager, move, UNIQUE)
+    log = move_switch.replace(manager, move)
 
     assert restart(disk.after_crash())[0].logs["t", 0].log_end_offset >= log.recovery_point > 0
 
@@ -272,7 +272,7 @@ def test_moved_log_keeps_its_start_offset_if_compaction_removed_the_first_record
     move = move_switch.begin(manager, log, manager.dirs[1], UNIQUE, 1000)
     catch_up(move)
 
-    moved = move_switch.replace(manager, move, UNIQUE)
+    moved = move_switch.replace(manager, move)
 
     assert (moved.log_start_offset, moved.log_end_offset) == (0, 6)
 
@@ -309,7 +309,7 @@ def test_crash_at_any_step_of_a_repairs_switch_keeps_the_log_and_its_old_files(
     crashed: list[MemoryDisk] = []
     disk.before = lambda kind: crashed.extend((disk.after_kill(), disk.after_crash(rng)))
 
-    move_switch.replace(manager, move, UNIQUE)
+    move_switch.replace(manager, move)
     move_switch.quarantine_old_files(manager, move, UNIQUE)
     manager.purge()
 
