@@ -40,7 +40,7 @@ from pykbroker.base.partition_ids import TopicPartition
 from pykbroker.config.properties import parse_properties
 from pykbroker.log.checkpoints import RECOVERY_POINTS, read_offsets
 from pykbroker.log.directories.log_dir import LogDir, start_errors
-from pykbroker.log.directories.log_names import FUTURE, parse_log_name, retired_ids, unique_id_of
+from pykbroker.log.directories.log_names import DELETE, FUTURE, STRAY, parse_log_name, unique_id_of
 from pykbroker.log.segments.segment import LOG_SUFFIX
 
 RUN_FILE = "pykbroker.run"
@@ -195,7 +195,7 @@ def compare_with_last_run(
         each.path: [name for name, is_directory in files.listdir(each.path) if is_directory]
         for each in directories
     }
-    switched = retired_ids(chain(*names.values()))
+    switched = {unique_id_of(name) for name in chain(*names.values()) if name.endswith((DELETE, STRAY))}
     for directory in directories:
         run = read_run(files, directory.path)
         logs = _logs_in(directory.path, names[directory.path], switched)

@@ -12,7 +12,6 @@ Kafka's LocalLog.logDirNameWithSuffixCappedLength.
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable
 
 from pykbroker.base.partition_ids import TopicPartition
 
@@ -50,8 +49,3 @@ def marked_path(path: str, unique: bytes, mark: str) -> str:
 def unique_id_of(name: str) -> str:
     """Return the <id> in a marked name."""
     return name.rpartition(".")[2].partition("-")[0]
-
-
-def retired_ids(names: Iterable[str]) -> set[str]:
-    """Return the IDs of the logs among `names` that await removal or were set aside."""
-    return {unique_id_of(name) for name in names if name.endswith((DELETE, STRAY))}

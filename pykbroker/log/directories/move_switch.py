@@ -7,10 +7,8 @@ log takes its name. So startup always finds one of three states:
     only the future log          the current log was already renamed, so the future log is complete and replaces it
     only the current log         the move has finished, or never started
 
-A future log is also alone if the current log was lost during the move, and may then lack records. To tell the two apart,
-the renamed log gets the future log's ID. Without such a log, the replica counts as lost (log_incarnation.py). If a log
-directory is new or has failed, the current log may return, so the future log is set aside. Otherwise it still replaces
-that log, because Kafka and pykbroker 1.8.0 use different IDs for the two.
+A future log is also alone if the current log was lost during the move, for example with its disk. It then replaces that
+log too, but may lack records. To tell the two apart, the renamed log gets the future log's ID (log_incarnation.py).
 
 A repair is a move within one directory, which only the damage marker starts again. If its old log has files to keep, that
 is renamed to -stray instead, until those files are in the new log's quarantine. A crash in between leaves them there.
@@ -32,15 +30,7 @@ from pykbroker.base.program_log import get_logger
 from pykbroker.log.checkpoints import read_topic_id
 from pykbroker.log.directories.log_dir import LogDir, log_path, start_errors
 from pykbroker.log.directories.log_manager import LogManager
-from pykbroker.log.directories.log_names import (
-    DELETE,
-    FUTURE,
-    NAME_MAX,
-    STRAY,
-    marked_path,
-    retired_ids,
-    unique_id_of,
-)
+from pykbroker.log.directories.log_names import DELETE, FUTURE, NAME_MAX, STRAY, marked_path
 from pykbroker.log.directories.move_copy import LogMove
 from pykbroker.log.log import Log
 from pykbroker.log.segments.quarantine import Quarantine, list_quarantine
@@ -228,24 +218,8 @@ def resume(dirs: LogManager, name_of: Callable[[bytes], str | None]) -> dict[Top
                 continue
             # Startup must fail if this does, or the partition would get a new, empty log.
             with start_errors(to.path), wait_for_busy_files():
-                _settle_lone_future_log(dirs, to, key, path)
+                dirs.files.rename(path, log_path(to, key))
+                dirs.files.sync_directory(to.path)  # before the renamed log is removed
+            dirs.deferred[key] = [to]
         to.future_logs.clear()
     return unfinished
-
-
-def _settle_lone_future_log(dirs: LogManager, to: LogDir, key: TopicPartition, path: str) -> None:
-    """Make a future log the partition's log, or set it aside if it may be unfinished and the real log may return."""
-    names = (name for each in dirs.dirs for name, _ in dirs.files.listdir(each.path))
-    if (dirs.has_new_directory or dirs.failed) and unique_id_of(path) not in retired_ids(names):
-        stray_path = path.removesuffix(FUTURE) + STRAY
-        dirs.files.rename(path, stray_path)
-        logger.warning(
-            "Set the unfinished copy of %s-%d aside as %s: the log that was being moved is missing from log.dirs."
-            " Remove the copy if it is not needed",
-            *key,
-            stray_path,
-        )
-    else:
-        dirs.files.rename(path, log_path(to, key))
-        dirs.files.sync_directory(to.path)  # before the renamed log is removed
-        dirs.deferred[key] = [to]

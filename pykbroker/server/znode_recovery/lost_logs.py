@@ -199,10 +199,9 @@ class LostLogHandler:
         """Return the topic's partition states that must change."""
 
         def is_missing(partition: PartitionImage) -> bool:
-            key = topic, partition.index
-            # A directory that returns may have the real log, although another one has a newer log of that name.
-            is_doubtful = key not in self._found.intact or key in self._found.outdated
-            return is_doubtful and self._broker_id in partition.replicas
+            return (
+                self._broker_id in partition.replicas and (topic, partition.index) not in self._found.intact
+            )
 
         stored = [
             each
@@ -225,8 +224,6 @@ class LostLogHandler:
             if found is not partition:
                 logger.info("The log of %s-%d, which was the last in-sync replica, is available again", *key)
                 return found
-        if key in self._found.intact:
-            return partition
         new = without_log(partition, self._broker_id, self._last_run, incarnations_of(live))
         if partition.candidates == (self._broker_id,) and not new.candidates:
             self._leaderless.add(key)
