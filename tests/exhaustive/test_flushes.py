@@ -137,6 +137,17 @@ def repair_keeps_the_old_segments_durably(disk: FlushOmittingDisk) -> None:
 
 
 @scenario
+def switch_that_a_startup_completes_is_durable(disk: FlushOmittingDisk) -> None:
+    manager, log = filled_log(disk)
+    manager.abandon()
+    disk.rename(log.path, "/d/t-0.abcd-future")
+    manager = start_log_manager(disk, "/d")
+    move_switch.resume(manager, lambda topic_id: None)
+    assert disk.after_crash().exists("/d/t-0")
+    assert not disk.after_crash().exists("/d/t-0.abcd-future")
+
+
+@scenario
 def truncation_without_a_marker_is_durable(disk: FlushOmittingDisk) -> None:
     _, log = filled_log(disk)
     log.flush_state.recovery_point = 0  # Only the kernel has written the records back.
