@@ -135,6 +135,13 @@ class LogFlusher:
     def is_flushing(self, log: Log) -> bool:
         return log in self._running
 
+    def running_since_ms(self) -> dict[str, int]:
+        """Return the monotonic time at which the oldest running job began, for each log directory that has one."""
+        oldest: dict[str, int] = {}
+        for log, flush in self._running.items():  # in the order of their beginning
+            oldest.setdefault(log.path.rpartition("/")[0], flush.partition.flush_status.last_flush_ms)
+        return oldest
+
     def request(self, partition: Flushable) -> None:
         """Flush the partition's log soon, if that is still due then. This calls nothing of the partition."""
         status = partition.flush_status
