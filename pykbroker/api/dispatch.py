@@ -284,6 +284,8 @@ class Dispatcher:
         ctx = connection.context
         if ctx is not None and ctx.fetch_waiter is not None:
             ctx.fetch_waiter.close_if_suspended()
+        if ctx is not None and ctx.pipeline is not None:
+            ctx.pipeline.discard()
         if reason is None:
             logger.debug("%s disconnected", connection.peer)
         else:

@@ -5,7 +5,8 @@ read, a connection would get one request per flush, or 125 per second on a disk 
 only for a flush steps aside into this queue (server/net/pipelining.py has the limits).
 
 Responses leave in order, so only the oldest request is in the purgatory. When it completes, the following ones are
-checked too, and all responses that are ready are sent together.
+checked too, and the responses that are ready are sent together. One flush can complete thousands of requests, so other
+connections get their turns after every MAX_RESPONSES_AT_ONCE.
 """
 
 from __future__ import annotations
@@ -23,6 +24,8 @@ if TYPE_CHECKING:
     from wire.messages.produce import ProduceResponse
 
 Encode = Callable[["ProduceResponse"], ResponseFrame | None]
+
+MAX_RESPONSES_AT_ONCE = 256  # Encoding them takes a millisecond or two.
 
 
 class ProducePipeline:
@@ -43,6 +46,11 @@ class ProducePipeline:
         if len(self._requests) == 1:
             self._wait_for_oldest()
 
+    def discard(self) -> None:
+        """Free the requests of a closed connection, which no limit counts any more. The purgatory ends the oldest one."""
+        while len(self._requests) > 1:
+            self._requests.pop()
+
     def _wait_for_oldest(self) -> None:
         operation, _ = self._requests[0]
         self._purgatory.add(
@@ -55,11 +63,15 @@ class ProducePipeline:
         """Remove the oldest request and those after it that are complete, and return their responses."""
         requests = self._requests
         parts: ResponseFrame = []
-        response: ProduceResponse | None = oldest
-        while response is not None:
-            _, encode = requests.popleft()
+        _, encode = requests.popleft()
+        parts += encode(oldest) or ()
+        for _ in range(min(len(requests), MAX_RESPONSES_AT_ONCE - 1)):
+            operation, encode = requests[0]
+            response = operation.response_if_settled()
+            if response is None:
+                break
+            requests.popleft()
             parts += encode(response) or ()
-            response = requests[0][0].response_if_settled() if requests else None
         return parts
 
     def _send(self, parts: ResponseFrame | None) -> None:

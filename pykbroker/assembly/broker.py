@@ -188,7 +188,7 @@ class Broker(BrokerComponents):
             return
 
         with trio.move_on_after(LAST_FLUSHES_TIMEOUT_S):
-            while not flusher.is_idle:
+            while not flusher.is_idle or self.ports.has_pipelined_requests:
                 await trio.sleep(LAST_FLUSHES_POLL_S)
                 self.ports.stop_reading()  # The listeners still accept connections.
             await trio.sleep(LAST_FLUSHES_POLL_S)  # Other tasks send the responses after the last flush.

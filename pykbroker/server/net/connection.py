@@ -234,6 +234,11 @@ class Connection:
         return self._state is SERVING or self._state is WAITING
 
     @property
+    def is_pipelining(self) -> bool:
+        """Whether earlier requests have yet to get their responses."""
+        return self._pipelined is not None
+
+    @property
     def owes_responses(self) -> bool:
         """Whether earlier responses have yet to be sent. Fault injection writes to the transport itself, after those."""
         return self._responses.size > 0 or self._pipelined is not None

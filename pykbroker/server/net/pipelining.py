@@ -4,8 +4,12 @@ Only Produce requests are pipelined, and only they start while others are. Any o
 have left, so it sees the effects of the earlier ones, as it does in Kafka.
 
 A pipelined request has given up its records and its buffer. What remains are its decoded fields, which take up to 30
-times their encoded size. That size is limited for a request, a connection and the broker. At a limit, the next request
-simply waits for the earlier ones.
+times their encoded size. That size is limited for a request and for the broker. At a limit, the next request simply
+waits for the earlier ones.
+
+A connection has no fixed limit, because librdkafka sends one request per partition, and needs thousands of them under way
+on a slow disk. Instead, it may hold as much as it leaves free for the others. So one busy connection gets half of the
+broker's limit, or about 8,000 small requests, and three get a quarter each.
 """
 
 from __future__ import annotations
@@ -19,9 +23,8 @@ from pykbroker.server.net.frame_receiver import HEAD_BYTES
 from pykbroker.server.net.memory_budget import ENCODED_PRODUCE_KEY, FREE_BYTES, MemoryBudget
 from wire.framing import LENGTH_BYTES
 
-MAX_REQUESTS = 256
-MAX_CONNECTION_BYTES = 32 * 1024
 MAX_BROKER_BYTES = 1024 * 1024
+MIN_REQUEST_BYTES = 64  # A smaller request counts as this much, because its objects take as much memory.
 
 
 class PipelinedRequests:
@@ -38,8 +41,10 @@ class PipelinedRequests:
     def try_add(self, size: int) -> bool:
         """Count a request, and return True, unless it exceeds a limit."""
         budget = self._budget
-        is_full = len(self.sizes) >= MAX_REQUESTS or self._total_bytes + size > MAX_CONNECTION_BYTES
-        if is_full or size > FREE_BYTES or budget.pipelined_bytes + size > MAX_BROKER_BYTES:
+        if size < MIN_REQUEST_BYTES:
+            size = MIN_REQUEST_BYTES
+        left_free = MAX_BROKER_BYTES - budget.pipelined_bytes - size
+        if size > FREE_BYTES or self._total_bytes + size > left_free:
             return False
         self.sizes.append(size)
         self._total_bytes += size

@@ -98,6 +98,13 @@ class Ports:
         for listener in self.listeners:
             listener.limits = limits_of(config, listener.name)
 
+    @property
+    def has_pipelined_requests(self) -> bool:
+        """Whether a connection still owes the response to a pipelined request."""
+        return any(
+            connection.is_pipelining for listener in self.listeners for connection in listener.connections
+        )
+
     def stop_reading(self) -> None:
         """Start no further request on the open connections."""
         for listener in self.listeners:

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import errno
+import gc
+import tracemalloc
 from contextlib import asynccontextmanager, suppress
 from dataclasses import replace
 from unittest.mock import Mock
@@ -10,14 +12,17 @@ from unittest.mock import Mock
 import pytest
 import trio
 
+from pykbroker.api.produce_pipeline import MAX_RESPONSES_AT_ONCE
 from pykbroker.config.topic_settings import NEVER
 from pykbroker.server.net import pipelining
+from pykbroker.server.net.connection import Connection
 from pykbroker.testing.simulated.disk import MemoryFile, failure
 from pykbroker.testing.simulated.world import MemoryWorld
 from tests.support.seeds import SEED
 from tests.support.world.broker import create_broker
 from tests.support.world.client import batch_of, connect, consume, fetch, new_topic, send_batch, topic_data
 from wire.errors import ErrorCode
+from wire.framing import FrameReader
 from wire.messages.add_partitions_to_txn import AddPartitionsToTxnTopic
 from wire.messages.delete_records import DeleteRecordsPartition, DeleteRecordsTopic
 from wire.messages.describe_configs import DescribeConfigsResource
@@ -301,7 +306,7 @@ def test_connection_closes_only_after_the_pipelined_responses(ending):
 
 @pytest.mark.parametrize("max_pipelined", [0, 3, 256])
 def test_shutdown_acknowledges_every_record_that_it_keeps(monkeypatch, max_pipelined):
-    monkeypatch.setattr(pipelining, "MAX_REQUESTS", max_pipelined)
+    monkeypatch.setattr(pipelining, "MAX_BROKER_BYTES", 2 * max_pipelined * pipelining.MIN_REQUEST_BYTES)
 
     async def scenario(stage):
         partition = stage.partition
@@ -319,11 +324,88 @@ def test_shutdown_acknowledges_every_record_that_it_keeps(monkeypatch, max_pipel
     run(scenario)
 
 
-@pytest.mark.parametrize(
-    ("limit", "value"), [("MAX_REQUESTS", 3), ("MAX_CONNECTION_BYTES", 110), ("MAX_BROKER_BYTES", 110)]
-)
-def test_pipelined_requests_are_limited(monkeypatch, limit, value):
-    monkeypatch.setattr(pipelining, limit, value)
+def test_shutdown_waits_for_responses_that_leave_long_after_their_flush(monkeypatch):
+    send_pipelined = Connection.send_pipelined
+
+    async def send_late(*arguments):
+        await trio.sleep(FLUSH_S)
+        send_pipelined(*arguments)
+
+    monkeypatch.setattr(Connection, "send_pipelined", lambda *each: each[0].spawn(send_late, *each))
+
+    async def scenario(stage):
+        await stage.send(b"a")
+        await trio.sleep(FLUSH_S / 2)
+        stage.flush_s = 0.0
+        stage.broker.stop()
+        assert (await stage.receive()).error_code == 0
+
+    run(scenario)
+
+
+def test_thousands_of_requests_share_a_flush_and_are_answered_in_several_turns(monkeypatch):
+    sent_counts = []
+    send_pipelined = Connection.send_pipelined
+
+    def count_responses(connection, parts, *rest):
+        sent_counts.append(len([*FrameReader(1000).split(b"".join(parts))]))
+        send_pipelined(connection, parts, *rest)
+
+    monkeypatch.setattr(Connection, "send_pipelined", count_responses)
+
+    async def scenario(stage):
+        watch = Stopwatch()
+        for number in range(3000):
+            await stage.send(b"a", number % PARTITIONS)
+        offsets = [(await stage.receive()).base_offset for _ in range(3000)]
+        assert offsets == [number // PARTITIONS for number in range(3000)]
+        assert watch.flushes <= 2
+        assert max(sent_counts) == MAX_RESPONSES_AT_ONCE
+
+    run(scenario)
+
+
+def test_busy_connection_leaves_others_their_share_of_the_limit(monkeypatch):
+    monkeypatch.setattr(pipelining, "MAX_BROKER_BYTES", 16 * pipelining.MIN_REQUEST_BYTES)
+
+    async def scenario(stage):
+        for index in range(3):
+            stage.client = await stage.connect()
+            for _ in range(20):
+                await stage.send(b"a", index)
+            await trio.sleep(FLUSH_S / 10)
+        appended = [stage.broker.replicas.partition("t", index).log_end_offset for index in range(3)]
+        assert appended == [8 + 1, 4 + 1, 2 + 1], "the last request of each mutes its connection"
+
+    run(scenario)
+
+
+def test_pipelined_requests_take_at_most_30_times_their_charge_until_their_connection_closes():
+    async def scenario(stage):
+        await send_batch(stage.client, "t", batch_of(b"a"))
+        stage.flush_s = 500
+        connection = stage.connection
+        tracemalloc.start()
+        try:
+            for _ in range(1000):
+                await stage.send(b"a")
+            await trio.sleep(1)
+            gc.collect()
+            held_bytes, _ = tracemalloc.get_traced_memory()
+            assert held_bytes < 30 * connection.memory.budget.pipelined_bytes
+
+            connection.close()
+            gc.collect()
+            left_bytes, _ = tracemalloc.get_traced_memory()
+            assert left_bytes < held_bytes / 3
+        finally:
+            tracemalloc.stop()
+
+    run(scenario)
+
+
+def test_pipelined_requests_are_limited(monkeypatch):
+    monkeypatch.setattr(pipelining, "MAX_BROKER_BYTES", 2 * 3 * pipelining.MIN_REQUEST_BYTES)
 
     async def scenario(stage):
         for _ in range(20):
