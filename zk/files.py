@@ -36,6 +36,9 @@ class File(Protocol):
     def fsync(self) -> None:
         """Flush all earlier writes. This is called from a different thread than the writes."""
 
+    def rewrite(self, positions: range) -> None:
+        """Make the next `fsync` cover these bytes. After a failed one, Linux counts the unwritten pages as clean."""
+
     def close(self) -> None: ...
 
 

@@ -19,6 +19,10 @@ looks the same and hides the records after it, so the removed bytes are saved in
 server of an ensemble may have acknowledged them, so it becomes provisional, as after a disk replacement
 (zk/ensemble/quorum.py). Damage that a crash cannot cause (zk/txnlog.py) and gaps between zxids are errors, because
 continuing would lose acknowledged writes.
+
+The previous process may have ended with a failed fsync, whose transactions are then readable but not on the disk. So opening
+rewrites the log files that it replays (`File.rewrite`). Snapshots need no such step, because they get their name after their
+fsync has succeeded.
 """
 
 from __future__ import annotations
@@ -254,6 +258,8 @@ class Storage:
         replayed = truncated_bytes = 0
         for begin_zxid, name in found[first:]:
             path = f"{self._logs}/{name}"
+            with closing(self._files.open(path)) as file:
+                file.rewrite(range(self._files.size(path)))
             raw = self._files.read(path)
             records, end = txnlog.scan(path, raw)
             replayed += self._apply_records(path, raw, records, apply)
@@ -501,7 +507,9 @@ class Storage:
                 secret = random_bytes(SECRET_BYTES)
                 file.truncate(0)
                 file.pwritev([secret], len(secret), 0)
-                file.fsync()
+            else:
+                file.rewrite(range(SECRET_BYTES))  # Its first fsync may have failed.
+            file.fsync()
         finally:
             file.close()
         self._files.sync_directory(self.directory)

@@ -175,7 +175,7 @@ class Log:
 
         # Failure
         self.damage = loaded.damage
-        self._failure: OSError | None = None
+        self._failure = loaded.failure
         # The failure was that of a truncation, so the disk has lost nothing that it had accepted.
         self.truncation_failed = False
 

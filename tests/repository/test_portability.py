@@ -21,6 +21,7 @@ GUARDED = {  # files in which such a line is reached on Linux alone
     "pykbroker/base/processes/unix_children.py": "forking() says so",
     "pykbroker/base/machine/poller.py": "new_poller creates an EpollPoller only on Linux",
     "pykbroker/base/machine/cpus.py": "usable_cpus checks the platform",
+    "pykbroker/base/machine/dropped_writes.py": "pread_direct checks the platform",
     "pykbroker/base/machine/linux_calls.py": "memfd_create checks the platform",
     "pykbroker/base/machine/page_cache.py": "_start_reading checks the platform",
     "pykbroker/base/machine/uncached_reads.py": "read_uncached checks the platform",

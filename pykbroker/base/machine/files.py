@@ -18,6 +18,7 @@ from collections.abc import Callable, Sequence
 from contextlib import nullcontext, suppress
 from typing import TYPE_CHECKING, Protocol
 
+from pykbroker.base.machine import dropped_writes
 from pykbroker.base.machine.birth_time import birth_time_ns
 from pykbroker.base.machine.mounts import is_link_or_mount
 
@@ -96,6 +97,12 @@ class File(Protocol):
     def fsync(self) -> None:
         """Make all earlier writes durable. It may be called from a thread other than the writer's."""
 
+    def rewrite(self, positions: range, on_progress: Callable[[], None] = ...) -> None:
+        """Make the next `fsync` cover these bytes, even if an earlier one has failed (dropped_writes.py).
+
+        This waits for the disk, and no other thread may use the file meanwhile. `on_progress` may raise to abort it.
+        """
+
     def size(self) -> int: ...
 
     def fileno(self) -> int:
@@ -163,7 +170,7 @@ class Files(Protocol):
         """Remove an empty directory if it exists."""
 
     def sync_directory(self, path: str) -> None:
-        """Make the creation, renaming and removal of a directory's entries durable."""
+        """Make the creation, renaming and removal of a directory's entries durable, if the file system can."""
 
     def atomic_write(self, path: str, data: bytes, *, durable: bool = True) -> None:
         """Replace a small file atomically: readers see the old or the new content, even after a crash.
@@ -228,11 +235,19 @@ def write_to_disk_cache(fds: Sequence[int], directories: Sequence[str]) -> None:
     for fd in fds:
         os.fsync(fd)
     for directory in directories:
-        fd = os.open(directory, os.O_RDONLY)
-        try:
-            os.fsync(fd)
-        finally:
-            os.close(fd)
+        _sync_directory(directory, os.fsync)
+
+
+def _sync_directory(path: str, sync: Callable[[int], object]) -> None:
+    """Sync a directory, unless its file system cannot do that, as on shared folders. PostgreSQL ignores the same errors."""
+    fd = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+    try:
+        sync(fd)
+    except OSError as error:
+        if error.errno not in (errno.EINVAL, errno.EBADF):
+            raise
+    finally:
+        os.close(fd)
 
 
 def move_directory(files: Files, old: str, new: str) -> None:
@@ -317,6 +332,15 @@ class DiskFile:
 
     def fsync(self) -> None:
         SYNC(self._fd)
+
+    def rewrite(self, positions: range, on_progress: Callable[[], None] = lambda: None) -> None:
+        dropped_writes.rewrite_dropped(self, positions, on_progress)
+
+    def pread_from_disk(self, length: int, position: int) -> bytes | None:
+        return dropped_writes.pread_direct(self._fd, length, position)
+
+    def select_cached(self, chunks: list[range]) -> list[range]:
+        return dropped_writes.select_cached(self._fd, chunks)
 
     def size(self) -> int:
         return system.fstat(self._fd).st_size
@@ -454,11 +478,7 @@ class DiskFiles:
     def sync_directory(self, path: str) -> None:
         if sys.platform == "win32":
             return system.sync_directory(path)
-        fd = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
-        try:
-            (SYNC if sys.platform == "darwin" else os.fsync)(fd)
-        finally:
-            os.close(fd)
+        _sync_directory(path, SYNC if sys.platform == "darwin" else os.fsync)
 
     def atomic_write(self, path: str, data: bytes, *, durable: bool = True) -> None:
         replace_atomically(self, path, data, durable)

@@ -7,12 +7,14 @@ from __future__ import annotations
 
 import ctypes
 import errno
+import mmap
 import os
 import sys
 from functools import cache
 
 RWF_NOWAIT = 8
 MFD_CLOEXEC = 1
+DIRECT_ALIGNMENT = 4096  # of the position, the length and the buffer
 PROBE_BUFFERS = [bytearray(1)]
 
 
@@ -49,6 +51,31 @@ def sync_file_range(descriptor: int, flags: int) -> None:
         OSError: The system lacks this call, or it has failed.
     """
     _call_libc("sync_file_range", descriptor, ctypes.c_int64(0), ctypes.c_int64(0), flags)
+
+
+def pread_aligned(descriptor: int, length: int, position: int) -> bytes:
+    """Like `os.pread`, for a descriptor with O_DIRECT, which accepts only aligned requests."""
+    if sys.platform != "linux":
+        raise OSError(errno.ENOSYS, "direct reads need Linux")
+    skipped = position % DIRECT_ALIGNMENT
+    padding = -(skipped + length) % DIRECT_ALIGNMENT
+    with mmap.mmap(-1, skipped + length + padding, flags=mmap.MAP_PRIVATE) as buffer:
+        count = os.preadv(descriptor, [buffer], position - skipped)
+        return buffer[skipped : min(count, skipped + length)]
+
+
+def cached_pages(descriptor: int, size: int) -> bytes:
+    """Return a byte for each page of a file's first `size` bytes, which is 0 if the page is not cached (mincore(2)).
+
+    Raises:
+        OSError: The system lacks this call, or the file cannot be mapped.
+    """
+    pages = ctypes.create_string_buffer(-(-size // mmap.PAGESIZE))
+    # ctypes gives the address only of a writable mapping. Nothing accesses it, so no page is read or changed.
+    with mmap.mmap(descriptor, size) as mapping:
+        address = ctypes.addressof(ctypes.c_char.from_buffer(mapping))
+        _call_libc("mincore", ctypes.c_void_p(address), ctypes.c_size_t(size), pages)
+    return pages.raw
 
 
 @cache

@@ -37,6 +37,7 @@ class LoadedLog:
     bytes_since_snapshot: int = 0
     truncated_bytes: int = 0  # removed by recovery
     needs_sync: bool = False  # loading created, removed or wrote files, and did not sync them
+    failure: OSError | None = None  # why no flush can make the recovered records durable
 
     def lacks_epochs(self) -> bool:
         """Return whether the first record of the log has a leader epoch that is not in the checkpoint."""

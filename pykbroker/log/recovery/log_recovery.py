@@ -14,12 +14,13 @@ Invariants:
 4. Recovery quarantines the records that it removes, and logs a warning (quarantine.py).
 5. Recovery needs no free disk space.
 6. Message formats v0 and v1 are not supported on disk. A log that contains them is rejected, never truncated.
+7. The next flush makes everything durable that recovery has accepted, even after a failed fsync (unflushed_files.py).
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable
-from contextlib import closing, suppress
+from contextlib import suppress
 from itertools import pairwise
 
 from pykbroker.base.program_log import get_logger
@@ -33,6 +34,7 @@ from pykbroker.log.recovery.replay import (
     replay_until,
 )
 from pykbroker.log.recovery.segment_reader import Damage, SegmentReader, is_failed_marker, starts_with_batch
+from pykbroker.log.recovery.unflushed_files import rewrite_metadata_files, rewrite_unflushed_batches
 from pykbroker.log.segments.batch_scan import end_of_batches
 from pykbroker.log.segments.quarantine import Quarantine, is_all_zeros
 from pykbroker.log.segments.segment import LOG_SUFFIX, LogSegment, offset_name
@@ -64,6 +66,7 @@ class LogRecovery:
         self._rebuild_lost_indexes(first)
         position, loaded.log_end_offset = self._resume(loaded.segments[first])
         snapshot_offset = loaded.producers.map_end_offset
+        rewrite_metadata_files(loaded, self._directory)
 
         self._recover_segments(first, position)
         self._quarantine.report(loaded.log_end_offset)
@@ -125,10 +128,7 @@ class LogRecovery:
             segment.aborted.append(state.aborted)
             state.aborted.clear()
             with suppress(OSError):  # The entries stay in memory, and the next startup rebuilds them again.
-                segment.aborted.save()
-                if segment.aborted.unsynced:
-                    with closing(self._files.open(segment.aborted.path)) as file:
-                        file.fsync()
+                segment.aborted.save_durably()
                 segment.rebuild_indexes()
                 segment.save_withheld_indexes()
 
@@ -189,6 +189,7 @@ class LogRecovery:
         loaded = self._loaded
         segment = self._loaded.segments[index]
         following = loaded.segments[index + 1] if index + 1 < len(loaded.segments) else None
+        rewrite_unflushed_batches(loaded, segment, position, self._pace)
         reader = SegmentReader(
             loaded.segments,
             index,

@@ -268,6 +268,20 @@ class TransactionIndex:
         self._saved = True
         self.unsynced = bool(entries)
 
+    def save_durably(self) -> None:
+        """Write and sync a rebuilt index. After a failed fsync, remove the file, which would pass for a complete one."""
+        self.save()
+        if not self.unsynced:
+            return
+        try:
+            with closing(self._files.open(self.path)) as file:
+                file.fsync()
+        except OSError:
+            self._stored = 0
+            self._saved = False
+            self._files.unlink(self.path)
+            raise
+
 
 def write_tail(files: Files, path: str, position: int, data: bytes, sets_size_first: bool = False) -> None:
     """Replace the content of an index file from `position` on, and create the file if necessary."""

@@ -6,6 +6,10 @@ preserve the order of those changes and nothing else.
 
 To roll back, a file keeps an undo log of the writes since its last fsync. The oldest entries are dropped, just as a
 kernel eventually writes data back, so the log of a file that is never synced does not grow without limit.
+
+A failed fsync *drops* the unsynced writes, as Linux does. They stay readable, but no later fsync covers them, and a crash
+replaces them with the earlier content, or with zeros. Only writing them again saves them. Unlike Linux, which then writes
+whole pages, this disk saves only the written bytes, so that tests with small files notice every omission.
 """
 
 from __future__ import annotations
@@ -18,6 +22,7 @@ from collections.abc import Callable, Mapping, Sequence
 from copy import copy, deepcopy
 from itertools import count
 
+from pykbroker.base.machine.dropped_writes import rewrite_dropped
 from pykbroker.base.machine.files import Buffer, printable_path, replace_atomically
 from pykbroker.testing.clock import START_MS
 
@@ -35,32 +40,57 @@ class Inode:
     """A file's content, and the undo log of its unsynced changes.
 
     An entry of `unsynced` holds a position, the overwritten bytes and the previous file size. `number` is unique per file.
+    An entry of `dropped` holds the position of a dropped write, and the bytes that the disk has there instead.
     """
 
-    __slots__ = ("data", "modified_ms", "number", "unsynced")
+    __slots__ = ("data", "dropped", "modified_ms", "number", "unsynced")
 
     def __init__(self, data: bytes, modified_ms: int, number: int) -> None:
         self.number = number
         self.data = bytearray(data)
         self.modified_ms = modified_ms
         self.unsynced: deque[tuple[int, bytes, int]] = deque(maxlen=MAX_UNDO_ENTRIES)
+        self.dropped: list[tuple[int, bytes]] = []
 
     def __deepcopy__(self, memo: dict[int, object]) -> Inode:
         duplicate = Inode(bytes(self.data), self.modified_ms, self.number)
         duplicate.unsynced = copy(self.unsynced)
+        duplicate.dropped = copy(self.dropped)
         return duplicate
+
+    def stored(self, start: int, end: int) -> bytearray:
+        """Return what the disk would have in this range after a successful fsync."""
+        content = self.data[start:end]
+        for position, kept in self.dropped:
+            first = max(position, start)
+            stop = min(position + len(kept), start + len(content))
+            if first < stop:
+                content[first - start : stop - start] = kept[first - position : stop - position]
+        return content
+
+    def _begin_change(self, start: int, end: int) -> None:
+        """Record how to undo a change of this range, which the next fsync covers even if it was dropped."""
+        self.unsynced.append((start, bytes(self.stored(start, end)), len(self.data)))
+        remaining = []
+        for position, kept in self.dropped:
+            if position < start:
+                remaining.append((position, kept[: start - position]))
+            if position + len(kept) > end:
+                first = max(position, end)
+                remaining.append((first, kept[first - position :]))
+        self.dropped = remaining
 
     def write(self, position: int, data: Buffer) -> None:
         size = len(self.data)
         end = position + len(data)
-        self.unsynced.append((position, bytes(self.data[position:end]), size))
+        self._begin_change(position, end)
         if size < position:
             self.data.extend(bytes(position - size))
         self.data[position:end] = data
 
     def truncate(self, size: int) -> None:
         before = len(self.data)
-        self.unsynced.append((size, bytes(self.data[size:]), before))
+        self._begin_change(size, max(size, before))
         if size < before:
             del self.data[size:]
         else:
@@ -69,9 +99,21 @@ class Inode:
     def fsync(self) -> None:
         self.unsynced.clear()
 
+    def fail_fsync(self) -> None:
+        """Drop the unsynced writes. The file keeps its size."""
+        size = len(self.data)
+        synced = self.after_crash(None).data[:size].ljust(size, b"\0")
+        changed = [(position, position + len(overwritten)) for position, overwritten, _ in self.unsynced]
+        smallest_size = min((earlier_size for _, _, earlier_size in self.unsynced), default=size)
+        changed.append((smallest_size, size))
+        self.dropped += [
+            (start, bytes(synced[start:end])) for start, end in changed if start < min(end, size)
+        ]
+        self.unsynced.clear()
+
     def after_crash(self, rng: random.Random | None) -> Inode:
         """Return the file as a crash would leave it. Without `rng`, only synced data survives."""
-        data = bytearray(self.data)
+        data = self.stored(0, len(self.data))
         undo = list(self.unsynced)
         kept = rng.randint(0, len(undo)) if rng is not None else 0
         for position, overwritten, size in reversed(undo[kept:]):
@@ -148,7 +190,7 @@ class MemoryDisk:
 
     Attributes:
         capacity: The disk's size in bytes, or None for no limit.
-        truncate_fails, fsync_fails: Make those calls raise EIO.
+        truncate_fails, fsync_fails: Make those calls raise EIO. A file's failed fsync drops its unsynced writes.
         renames_left: How many more renames succeed before ENOSPC, or None for all.
         fsyncs: The number of fsyncs so far.
         now_ms: The source of modification times.
@@ -217,7 +259,8 @@ class MemoryDisk:
         named = self._synced.entries.get(parent, {})
         has_synced_name = name in named or inode in named.values()
         has_unsynced_data = any(position < len(inode.data) for position, _, _ in inode.unsynced)
-        return has_synced_name and not has_unsynced_data
+        has_dropped_data = bool(inode.dropped) and inode.stored(0, len(inode.data)) != inode.data
+        return has_synced_name and not has_unsynced_data and not has_dropped_data
 
     def room(self, wanted: int) -> int:
         """Return how many of `wanted` additional bytes fit."""
@@ -437,8 +480,19 @@ class MemoryFile:
         inode = self._inode
         self._disk.fsyncs += 1
         if self._disk.fsync_fails:
+            inode.fail_fsync()
             raise failure(errno.EIO)
         inode.fsync()
+
+    def rewrite(self, positions: range, on_progress: Callable[[], None] = lambda: None) -> None:
+        rewrite_dropped(self, positions, on_progress)
+
+    def pread_from_disk(self, length: int, position: int) -> bytes | None:
+        self._disk.before("read")
+        return bytes(self._inode.stored(position, position + length))
+
+    def select_cached(self, chunks: list[range]) -> list[range]:
+        return chunks
 
     def size(self) -> int:
         return len(self._inode.data)

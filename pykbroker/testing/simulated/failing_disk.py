@@ -238,3 +238,8 @@ class FailingFile:
     def fsync(self) -> None:
         if self._files.check_sync(self._path):
             self._file.fsync()
+
+    def rewrite(self, positions: range, on_progress: Callable[[], None] = lambda: None) -> None:
+        self._files.check_read(self._path)
+        if not self._files.is_dead:
+            self._file.rewrite(positions, on_progress)

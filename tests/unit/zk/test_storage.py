@@ -280,3 +280,32 @@ def test_snapshot_with_an_orphaned_znode_is_rejected() -> None:
     node: Node = tree.nodes["/"]
     with pytest.raises(KeyError):
         tree.load(1, {"/": node, "/a/b": node})
+
+
+@pytest.mark.parametrize("has_rolled", [False, True])
+def test_transactions_of_a_failed_fsync_are_durable_after_a_restart(
+    stored: StoredTree, has_rolled: bool
+) -> None:
+    if has_rolled:
+        stored.snapshot()
+        stored.write(Create("/rolled"))
+    stored.disk.fsync_fails = True
+    with pytest.raises(OSError, match="Input/output"):
+        stored.sync()
+
+    restarted = reopen(reopen(stored.disk).disk)
+    restarted.write(Create("/later"))
+    restarted.sync()
+
+    assert reopen(restarted.disk, power_cut=True).tree.nodes.keys() == restarted.tree.nodes.keys()
+
+
+def test_secret_of_a_failed_fsync_is_durable_after_a_restart(stored: StoredTree) -> None:
+    stored.disk.fsync_fails = True
+    with pytest.raises(OSError, match="Input/output"):
+        stored.storage.secret(lambda size: b"1" * size)
+
+    restarted = reopen(stored.disk)
+    secret = restarted.storage.secret(lambda size: b"2" * size)
+
+    assert reopen(restarted.disk, power_cut=True).storage.secret(lambda size: b"3" * size) == secret

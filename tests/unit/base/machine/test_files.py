@@ -4,12 +4,15 @@ from __future__ import annotations
 
 import errno
 import os
+import sys
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
-from pykbroker.base.machine.files import DiskFiles, move_directory, system
+from pykbroker.base.machine.files import DiskFiles, move_directory, system, write_to_disk_cache
 from pykbroker.testing.simulated.disk import MemoryDisk
 
 
@@ -221,3 +224,22 @@ def test_short_read_is_continued(tmp_path: Path, monkeypatch: pytest.MonkeyPatch
     assert file.pread(8, 1) == b"bcdefghi"
     assert file.pread(100, 1) == b"bcdefghij"
     file.close()
+
+
+@pytest.mark.skipif(sys.platform == "win32", reason="Windows ignores every error of a directory's flush")
+@pytest.mark.parametrize(
+    "sync", [DiskFiles().sync_directory, lambda path: write_to_disk_cache([], [path])], ids=["alone", "macOS"]
+)
+def test_directory_sync_ignores_only_a_lack_of_support(
+    sync: Callable[[str], None], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    fsync = Mock(side_effect=[OSError(each, "injected") for each in (errno.EINVAL, errno.EBADF, errno.EIO)])
+    monkeypatch.setattr(os, "fsync", fsync)
+    monkeypatch.setattr("pykbroker.base.machine.files.SYNC", fsync)
+
+    sync(str(tmp_path))
+    sync(str(tmp_path))
+    with pytest.raises(OSError, match="injected") as caught:
+        sync(str(tmp_path))
+
+    assert caught.value.errno == errno.EIO

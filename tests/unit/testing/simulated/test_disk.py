@@ -107,3 +107,29 @@ def test_old_unsynced_writes_are_eventually_written_back() -> None:
     for position in range(MAX_UNDO_ENTRIES + 5):
         file.pwritev([b"x"], 1, position)
     assert disk.after_crash().size("/f") == 5
+
+
+def test_failed_fsync_drops_writes_until_they_are_written_again() -> None:
+    disk = MemoryDisk.from_contents({"/f": b"old"})
+    file = disk.open("/f")
+    file.pwritev([b"NEWER"], 5, 1)
+    disk.fsync_fails = True
+    with pytest.raises(OSError, match="Input/output"):
+        file.fsync()
+
+    disk = disk.after_kill()
+    file = disk.open("/f")
+    file.fsync()
+    assert disk.read("/f") == b"oNEWER"
+    assert disk.after_crash().read("/f") == b"old\0\0\0"
+    assert not disk.is_synced("/f")
+
+    file.pwritev([b"EW"], 2, 2)
+    assert disk.after_crash().read("/f") == b"old\0\0\0"
+    file.fsync()
+    assert disk.after_crash().read("/f") == b"olEW\0\0"
+
+    file.rewrite(range(6))
+    file.fsync()
+    assert disk.after_crash().read("/f") == b"oNEWER"
+    assert disk.is_synced("/f")
