@@ -67,6 +67,15 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations: {summary: "{{ $labels.instance }} has almost no idle time. Its log names the request types that take it."}
+      - alert: LogsRejectWrites
+        expr: pykbroker_logs_rejecting_writes > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations: {summary: "{{ $value }} logs on {{ $labels.instance }} reject writes. Repair its disk, and then restart it."}
+      - alert: DiskHangs
+        expr: pykbroker_disk_flush_running_seconds > 60
+        labels: {severity: critical}
+        annotations: {summary: "A flush of {{ $labels.path }} on {{ $labels.instance }} has been running for more than a minute."}
       - alert: DiskAlmostFull
         expr: pykbroker_disk_free_bytes / pykbroker_disk_size_bytes < 0.15
         for: 5m

@@ -14,6 +14,7 @@ import trio
 from pykbroker.base.machine.time_slice import TimeSlice
 from pykbroker.core.cluster.image import NO_CONTROLLER, NO_LEADER, BrokerImage
 from pykbroker.log.state.damage_marker import describe_offsets
+from pykbroker.metrics.disk_health import failed_log_problems, hanging_disk_problems
 from pykbroker.server.cluster.quorum_status import TIMEOUT_S, UNKNOWN, NoLeader
 from pykbroker.server.partitions.damaged_replicas import REPAIR
 from pykbroker.server.partitions.roles import Role
@@ -67,6 +68,8 @@ async def cluster_problems(broker: Services) -> list[str]:
         if found:
             problems.append(f"{state} partitions: {len(found)}, such as {found[0][0]}-{found[0][1]}")
     problems += [f"log directory {path} of this broker is full" for path in broker.upkeep.full_disks.paths()]
+    problems += failed_log_problems(broker)
+    problems += hanging_disk_problems(broker)
     problems += damage_problems(broker)
     others = [each for each in broker.metadata.image.brokers.values() if each.id != broker.id]
     return problems + replication_problems(broker) + await connection_problems(broker, others)
@@ -108,6 +111,8 @@ async def own_problems(broker: Services) -> list[str]:
         await time_slice.yield_if_due()
     if lagging:
         problems.append(f"partitions whose ISR lacks this broker: {len(lagging)}, such as {lagging[0]}")
+    # A failed log needs no check here, because its replica leaves the ISR.
+    problems += hanging_disk_problems(broker)
     # The connection to itself shows whether its name still leads to a former address.
     brokers = [*image.brokers.values()] if len(image.brokers) > 1 else []
     return problems + replication_problems(broker) + await connection_problems(broker, brokers)

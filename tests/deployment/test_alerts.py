@@ -16,6 +16,8 @@ UNDER_REPLICATED = "kafka_server_replicamanager_underreplicatedpartitions"
 STORE, OUT_OF_SYNC = "pykbroker_metadata_store_connected", "pykbroker_quorum_voters_out_of_sync"
 FREE, EXPIRY = "pykbroker_disk_free_bytes", "pykbroker_certificate_expiry_timestamp_seconds"
 DAMAGED = "pykbroker_log_damaged"
+REJECTING = "pykbroker_logs_rejecting_writes"
+FLUSH_RUNNING = "pykbroker_disk_flush_running_seconds"
 IDLE = "kafka_server_kafkarequesthandlerpool_requesthandleravgidle_percent"
 DAY_S = 86400  # promtool's clock starts at 0.
 
@@ -25,6 +27,8 @@ FOLLOWER = {
     STORE: 1,
     "pykbroker_disk_size_bytes": 100,
     FREE: 16,
+    REJECTING: 0,
+    FLUSH_RUNNING: 59,
     IDLE: 0.11,
     EXPIRY: 15 * DAY_S,
 }
@@ -53,6 +57,8 @@ CASES = {
     "too few in-sync replicas": ((LEADER, FOLLOWER | {UNDER_MIN_ISR: 1}, FOLLOWER), "UnderMinIsrPartitions"),
     "damaged replica": ((LEADER, FOLLOWER, FOLLOWER | {DAMAGED: 1}), "ReplicaDamaged"),
     "saturated broker": ((LEADER, FOLLOWER, FOLLOWER | {IDLE: 0.09}), "BrokerSaturated"),
+    "failed flush": ((LEADER, FOLLOWER, FOLLOWER | {REJECTING: 1}), "LogsRejectWrites"),
+    "hanging disk": ((LEADER, FOLLOWER, FOLLOWER | {FLUSH_RUNNING: 61}), "DiskHangs"),
     "full disk": ((LEADER, FOLLOWER, FOLLOWER | {FREE: 14}), "DiskAlmostFull"),
     "old certificate": ((LEADER, FOLLOWER, FOLLOWER | {EXPIRY: 13 * DAY_S}), "CertificateExpiresSoon"),
 }

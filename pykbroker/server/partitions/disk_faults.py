@@ -21,6 +21,7 @@ class DiskFaults:
     Attributes:
         on_bad_file: Is called with the error and the offset of each failed read, which may have met damage.
         write_failed: A write or flush has failed, and no append has succeeded since.
+        write_error: The latest of those errors.
         unreadable_from: The offset of a read that the disk failed, until that read succeeds.
     """
 
@@ -31,6 +32,7 @@ class DiskFaults:
         "on_bad_file",
         "on_failure",
         "unreadable_from",
+        "write_error",
         "write_failed",
     )
 
@@ -39,6 +41,7 @@ class DiskFaults:
         self._closed = False
         self._read_errors: tuple[str, ...] = ()
         self.write_failed = False
+        self.write_error: OSError | None = None
         self.unreadable_from: int | None = None
         self.on_failure: Callable[[OSError], object] | None = None
         self.on_bad_file: Callable[[OSError, int], object] | None = None
@@ -50,6 +53,8 @@ class DiskFaults:
         self.on_bad_file = None
 
     def record_write_failure(self, error: OSError) -> None:
+        # The original's traceback would keep the batch in memory.
+        self.write_error = OSError(error.errno, error.strerror)
         if not self.write_failed and not self._closed:
             self.write_failed = True
             logger.error("Cannot write to %s: %s", self._name, error)
@@ -57,6 +62,7 @@ class DiskFaults:
 
     def record_write_success(self) -> None:
         self.write_failed = False
+        self.write_error = None
         logger.warning("Writes to %s succeed again", self._name)
 
     def record_read_failure(self, error: OSError, offset: int) -> None:
