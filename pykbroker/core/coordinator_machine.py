@@ -25,7 +25,7 @@ counterparts: CoordinatorShard and CoordinatorResult.
 from __future__ import annotations
 
 from collections.abc import Hashable, Iterable, Iterator, Mapping
-from typing import TYPE_CHECKING, Any, Generic, NamedTuple, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, Generic, NamedTuple, Protocol, TypeVar, runtime_checkable
 
 from pykbroker.core.cluster.image import EMPTY_MAP, ClusterImage
 
@@ -82,11 +82,16 @@ class Timer(NamedTuple):
     """A request to pass `command` to `decide` after `after_ms`.
 
     It replaces any timer with the same key. If `command` is None, it only cancels that timer.
+
+    Attributes:
+        grace_ms: If the shard notices the timer late, the request that would have reset it may not have been read yet.
+            The timer then gets this much more time, once.
     """
 
     key: Hashable
     after_ms: int
     command: Any
+    grace_ms: int = 0
 
 
 class Producer(NamedTuple):
@@ -219,6 +224,23 @@ class StateMachine(Protocol[CommandIn, Record]):
 
     def decode(self, key: bytes, value: bytes | None) -> Record | None:
         """Decode a record, or return None if its type is unknown."""
+
+
+@runtime_checkable
+class MachineWithSessions(Protocol):
+    """The further methods of a state machine whose clients must keep their sessions while its log is slow."""
+
+    def decide_heartbeat(self, command: Any, now_ms: int, ticket: Ticket) -> Decision[Any] | None:
+        """Decide a heartbeat that writes nothing and depends on no record since the last `on_committed`.
+
+        The decision has only timers and the ticket's reply. For any other command, change nothing and return None.
+        """
+
+    def on_committed(self) -> None:
+        """Record that all records applied so far are committed."""
+
+    def blocked_timer_keys(self, commands: Iterable[Any], waited_ms: float) -> Iterable[Hashable]:
+        """Return the distinct keys of the timers that must not count the time for which these requests have waited."""
 
 
 S = TypeVar("S", bound=Hashable)

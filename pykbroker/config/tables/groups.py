@@ -29,7 +29,7 @@ offsets.topic.compression.codec | int 0 | 0..4 | read-only | used
 offsets.load.buffer.size | int 5242880 | >=1 | read-only | ignored:runtime
     The read size for loading `__consumer_offsets`.
 offsets.commit.timeout.ms | int 5000 | >=1 | read-only | used
-    How long an offset commit waits to be replicated.
+    How long an offset commit waits to be replicated. The wait for the broker's own flush has no limit.
 offsets.commit.required.acks | short -1 |  | read-only | ignored:format
     The acknowledgements that an offset commit waits for. pykbroker always waits for all in-sync replicas.
 offsets.retention.minutes | int 10080 | >=1 | read-only | used

@@ -17,6 +17,7 @@ if TYPE_CHECKING:
     from pykbroker.core.groups.group import Group
 
 SESSION = "session"  # The kind of a member's session timer.
+SESSION_GRACE_MS = 1_000  # Enough to read the heartbeats that have arrived while the broker was blocked.
 
 
 class DecisionContext(NamedTuple):
@@ -57,4 +58,5 @@ class DecisionContext(NamedTuple):
 
 
 def session_timer(group_id: str, member_id: str, timeout_ms: int) -> Timer:
-    return Timer((SESSION, group_id, member_id), timeout_ms, SessionExpired(group_id, member_id))
+    expired = SessionExpired(group_id, member_id)
+    return Timer((SESSION, group_id, member_id), timeout_ms, expired, SESSION_GRACE_MS)

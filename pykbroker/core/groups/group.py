@@ -122,6 +122,13 @@ class GroupManager(ABC):
         """Decide a command that is routed to this type."""
 
     @abstractmethod
+    def try_without_writing(self, ctx: DecisionContext, command: CommandForGroup, ticket: Ticket) -> bool:
+        """Decide a heartbeat if it needs no record, effect or wait, and return whether it did.
+
+        Otherwise no state has changed, and the caller must discard the decision.
+        """
+
+    @abstractmethod
     def replay(self, record: GroupRecord | PartRecord) -> Group | None:
         """Apply a record of this type, and return its group or None if there is none afterwards."""
 

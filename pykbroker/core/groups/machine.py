@@ -5,6 +5,7 @@
     records.py          stored records                   subscribers.py     topic subscriptions
     offsets.py          committed offsets                modern_manager.py  queuing and offloading of decisions
     pending_offsets.py  offsets of open transactions     classic/  consumer/  share/  streams/
+    blocked_members.py  timers during a slow commit
 
 This module routes each command to the manager of its group type, and handles what all types share: offsets, listing,
 deletion and expiration. Kafka counterpart: GroupCoordinatorShard.
@@ -12,7 +13,7 @@ deletion and expiration. Kafka counterpart: GroupCoordinatorShard.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Hashable, Iterable, Iterator
 from typing import Any
 
 from pykbroker.core.cluster.image import ClusterImage
@@ -27,6 +28,7 @@ from pykbroker.core.coordinator_machine import (
     Timer,
 )
 from pykbroker.core.groups import offsets, records
+from pykbroker.core.groups.blocked_members import blocked_timer_keys
 from pykbroker.core.groups.classic.group import ClassicGroup
 from pykbroker.core.groups.classic.machine import ClassicGroupManager
 from pykbroker.core.groups.classic.member_sessions import heartbeat
@@ -34,6 +36,7 @@ from pykbroker.core.groups.commands import (
     COMMAND_GROUP_TYPES,
     READ_ONLY_COMMANDS,
     ClassicCommand,
+    CommandForGroup,
     CommitOffsets,
     CommitResult,
     DeleteGroup,
@@ -47,7 +50,7 @@ from pykbroker.core.groups.commands import (
     RevokeAll,
     ValidateOffsetFetch,
 )
-from pykbroker.core.groups.consumer.commands import ConsumerCommand
+from pykbroker.core.groups.consumer.commands import ConsumerCommand, ConsumerHeartbeat
 from pykbroker.core.groups.consumer.machine import ConsumerGroupManager
 from pykbroker.core.groups.decision_context import DecisionContext
 from pykbroker.core.groups.group import Group, GroupManager, GroupTable
@@ -57,9 +60,9 @@ from pykbroker.core.groups.offset_migration import OffsetMigration
 from pykbroker.core.groups.offsets import Offsets
 from pykbroker.core.groups.records import EncodedRecord, GroupRecord, OffsetRecord, PartRecord, Record
 from pykbroker.core.groups.rules import GroupRules
-from pykbroker.core.groups.share.commands import ShareCommand
+from pykbroker.core.groups.share.commands import ShareCommand, ShareHeartbeat
 from pykbroker.core.groups.share.machine import ShareGroupManager
-from pykbroker.core.groups.streams.commands import StreamsCommand
+from pykbroker.core.groups.streams.commands import StreamsCommand, StreamsHeartbeat
 from pykbroker.core.groups.streams.machine import StreamsGroupManager
 from wire.errors import ErrorCode
 
@@ -83,6 +86,7 @@ MANAGERS: dict[str, type[GroupManager]] = {
     SHARE: ShareGroupManager,
     STREAMS: StreamsGroupManager,
 }
+HEARTBEATS = (Heartbeat, ConsumerHeartbeat, ShareHeartbeat, StreamsHeartbeat)
 
 
 class GroupMachine:
@@ -98,6 +102,8 @@ class GroupMachine:
         self._migration = OffsetMigration(self.offsets)
         self._managers: dict[str, GroupManager] = {}  # Created on first use.
         self._is_expiration_scheduled = False
+        # The groups with a record that may not be committed. Offsets do not count, because no heartbeat reads them.
+        self._uncommitted_group_ids: set[str] = set()
         self._handlers: dict[type, Callable[[DecisionContext, Any], object]] = {
             CommitOffsets: self._commit,
             EndGroupTransaction: self._end_transaction,
@@ -152,11 +158,13 @@ class GroupMachine:
         if isinstance(record, EncodedRecord):
             if record.group is not None:
                 self.groups[record.group.group_id] = record.group
+                self._uncommitted_group_ids.add(record.group.group_id)
                 return
             record = record.record
         group_id = record.group_id
         if not isinstance(record, OffsetRecord):
             self._apply_to_group(record)
+            self._uncommitted_group_ids.add(group_id)
             if group_id in self.offsets.by_group and group_id not in self.groups:
                 self.groups[group_id] = ClassicGroup(group_id, -1)
             return
@@ -215,6 +223,32 @@ class GroupMachine:
         group = self.groups.get(group_id)
         if group is not None and group.is_discardable and group_id not in self.offsets.by_group:
             del self.groups[group_id]
+
+    # --- sessions during a slow commit (MachineWithSessions) ---------------------------------------------------------
+
+    def decide_heartbeat(self, command: Any, now_ms: int, ticket: Ticket) -> Decision[Record] | None:
+        kind: type = type(command)
+        if kind not in HEARTBEATS or not command.group_id or command.group_id in self._uncommitted_group_ids:
+            return None
+        group = self.groups.get(command.group_id)
+        if group is None or not (group.handles(kind) or COMMAND_GROUP_TYPES[kind] == group.group_type):
+            return None
+
+        ctx = DecisionContext(self.rules, now_ms, Decision())
+        is_decided = self._manager(group.group_type).try_without_writing(ctx, command, ticket)
+        return ctx.out if is_decided else None
+
+    def on_committed(self) -> None:
+        self._uncommitted_group_ids.clear()
+
+    def blocked_timer_keys(self, commands: Iterable[Any], waited_ms: float) -> Iterator[Hashable]:
+        by_group: dict[Group, list[CommandForGroup]] = {}
+        for command in commands:
+            group = self.groups.get(getattr(command, "group_id", ""))
+            if group is not None:
+                by_group.setdefault(group, []).append(command)
+        for group, waiting in by_group.items():
+            yield from blocked_timer_keys(group, waiting, waited_ms)
 
     # --- offsets -----------------------------------------------------------------------------------------------------
 

@@ -176,6 +176,28 @@ class ModernGroupManager(GroupManager, Generic[GroupT, VolatileT, RulesT, Settin
         else:
             queue.extend(self.queue_entries(command, ticket))
 
+    def try_without_writing(self, ctx: DecisionContext, command: CommandForGroup, ticket: Ticket) -> bool:
+        group = self._find(command.group_id)
+        if group is None or command.group_id in self._queues or self.directory.image is None:
+            return False
+
+        draft = self.draft(ctx, group, ticket)
+        try:
+            self.validate(command)
+            result = self.handle(draft, command)
+        except NeedsOffload:
+            return False
+        except ApiError as error:
+            ctx.rollback()
+            ctx.out.reply(ticket, self.error_result(command, error))
+            return True
+
+        if result is None or ctx.out.records or ctx.out.effects:
+            return False
+        group.volatile = draft.volatile
+        ctx.out.reply(ticket, result)
+        return True
+
     def _decide_first(self, ctx: DecisionContext, queue: list[QueuedCommand]) -> None:
         """Decide the first command of the queue, or offload it."""
         command, ticket = queue[0]

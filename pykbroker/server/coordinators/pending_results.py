@@ -22,9 +22,10 @@ MARKER_FLUSH_TIMEOUT_S = 1.0  # After that, the request gets CONCURRENT_TRANSACT
 class PendingResult(Generic[Result]):
     """The result of a request, which may be complete already. `abandon` is called when the caller stops waiting."""
 
-    __slots__ = ("_abandon", "_error", "_event", "_result", "_ticket", "is_done")
+    __slots__ = ("_abandon", "_error", "_event", "_result", "_ticket", "command", "is_done")
 
-    def __init__(self, abandon: Callable[[Ticket], None], ticket: Ticket) -> None:
+    def __init__(self, abandon: Callable[[Ticket], None], ticket: Ticket, command: object) -> None:
+        self.command = command
         self._abandon = abandon
         self._ticket = ticket
         self._event: trio.Event | None = None

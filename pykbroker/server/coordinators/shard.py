@@ -11,8 +11,16 @@ one leader epoch. While it is ACTIVE, it alternates between two phases:
 
     phase        means                                      a new request
     idle         all applied records are committed          runs its turn at once, in its connection's task
-    in flight    an append is being replicated, or a        is queued, and shares the next turn with the others
+    in flight    an append is not committed yet, or a       is queued, and shares the next turn with the others
                  large decision is being applied
+
+A slow disk can keep a shard in flight for longer than a group member's session. Three rules keep the member in its group:
+
+- A heartbeat skips the queue if it writes nothing and its group has no uncommitted record apart from offsets.
+- A request that waits blocks the heartbeats after it on its connection. So its wait is added to its sender's session
+  (core/groups/blocked_members.py).
+- If the session timer is noticed late, as after a write that has blocked the event loop, a heartbeat may be unread in its
+  socket. The session then gets a short grace period, once (timers.py).
 
 The shard's background task runs the queued turns and the timers. It exists only while there is work or a timer, so an
 unused partition costs nothing.
@@ -21,7 +29,8 @@ Invariants:
 
 1. A turn contains no await, so it needs no lock, and the log has the records in the order in which the machine applied them.
 2. Every reply and effect is withheld until the high watermark has passed everything that was applied before it. That
-   holds even if its own command wrote nothing, because it may have read what another one wrote.
+   holds even if its own command wrote nothing, because it may have read what another one wrote. The exception is a
+   heartbeat for which the machine rules that out.
 3. Nothing is rolled back. If the machine and the log may differ, the shard closes, and its owner creates a new one that
    replays the log.
 4. The coordinator's own commands have no client that could retry. So they are deferred instead of rejected,
@@ -33,11 +42,12 @@ Failures:
 
 - Below min.insync.replicas, commands that may write fail with COORDINATOR_NOT_AVAILABLE before they are decided.
 - If replication times out, the waiting requests get the same error. Their records remain in the log and the machine.
+  This broker's own flush has no timeout, because the client's retry would wait for the same disk.
 - If an append fails otherwise, or the machine has a bug, the shard closes, and the waiting requests get NOT_COORDINATOR.
 - A bug during loading closes the shard, and the next request triggers another attempt.
 
 Example: the shard is idle, and consumer A commits an offset. Its turn appends a record at offset 40 and withholds the
-reply. While the followers fetch that record, B commits too and C sends a heartbeat, so both are queued. The high
+reply. While the followers fetch that record, B commits too and C fetches its offsets, so both are queued. The high
 watermark reaches 41: the task replies to A, and runs one turn for B and C. C has written nothing, but gets its reply
 together with B, at the high watermark 42. With a replication factor of 1, each append is committed at once, and every
 request gets its reply within its own turn.
@@ -64,6 +74,7 @@ from pykbroker.core.coordinator_machine import (
     CommandWithResult,
     Decision,
     Expire,
+    MachineWithSessions,
     Marker,
     Reply,
     StateMachine,
@@ -148,6 +159,7 @@ class Shard(Generic[Command, MachineRecord]):
         self.name = name
         self.epoch = epoch
         self.machine = machine
+        self._sessions = machine if isinstance(machine, MachineWithSessions) else None
         self.state = ShardState.LOADING
         self.loading_ended = trio.Event()  # Also set if loading fails.
         self._partition = partition
@@ -172,7 +184,7 @@ class Shard(Generic[Command, MachineRecord]):
         self._last_ticket = 0
         self._is_task_running = False
         self._is_starting_effects = False
-        self._is_stalled = False  # A replication timeout has been logged.
+        self._is_stalled = False  # A late commit has been logged.
         self._sleep: trio.CancelScope | None = None
 
     # --- lifecycle ---------------------------------------------------------------------------------------------------
@@ -303,11 +315,13 @@ class Shard(Generic[Command, MachineRecord]):
 
         self._last_ticket += 1
         ticket: Any = self._last_ticket
-        pending: PendingResult[Result] = PendingResult(self.abandon, ticket)
+        pending: PendingResult[Result] = PendingResult(self.abandon, ticket, command)
         self._waiting[ticket] = pending
 
         queued: tuple[Any, Ticket] = command, ticket
         if self._replies or self._queue or self._in_flight:
+            if self._try_heartbeat(command, ticket):
+                return pending
             if len(self._queue) >= MAX_QUEUED_REQUESTS:
                 del self._waiting[ticket]
                 raise ApiError(
@@ -319,6 +333,25 @@ class Shard(Generic[Command, MachineRecord]):
         else:
             self._run_turn_inline([queued])
         return pending
+
+    def _try_heartbeat(self, command: object, ticket: Ticket) -> bool:
+        """Reply to a heartbeat that need not wait for the uncommitted records, and return whether the command was one."""
+        # While a large decision is being applied, the machine has only a part of its records.
+        if self._sessions is None or self._large_decision is not None or not self._in_flight:
+            return False
+        try:
+            decision = self._sessions.decide_heartbeat(command, self._clock.now_ms(), ticket)
+        except Exception as error:
+            self.abandon(ticket)
+            self._fail(error)
+            raise
+        if decision is None:
+            return False
+
+        self._update_timers(decision)
+        (reply,) = decision.replies
+        self._waiting.pop(ticket).complete(reply.result)
+        return True
 
     def send(self, command: Command) -> None:
         """Pass a command without a result to the machine. It is queued while the shard is loading or busy."""
@@ -373,6 +406,9 @@ class Shard(Generic[Command, MachineRecord]):
         batches: Batches = []
         now_ms = self._clock.now_ms()
         machine = self.machine
+        if self._sessions is not None and not self._in_flight:
+            self._sessions.on_committed()
+
         for command, ticket in queued:
             if ticket is None and self._deferred and not machine.is_read_only(command):
                 self._deferred.append((command, None))  # Otherwise an old image could replace a newer one.
@@ -448,19 +484,22 @@ class Shard(Generic[Command, MachineRecord]):
                     machine.apply(record, batch.producer)
                 add_records(batches, map(machine.encode, batch.records), now_ms, batch.producer)
 
-        for timer in decision.timers:
-            if timer.command is None:
-                self._timers.cancel(timer.key)
-            else:
-                self._set_timer(timer.key, timer.after_ms / 1000, timer.command)
+        self._update_timers(decision)
         self._replies += decision.replies
         self._effects += decision.effects
         for message in decision.log_messages:
             logger.info("%s", message)
 
-    def _set_timer(self, key: Hashable, after_s: float, command: Command | str) -> None:
+    def _update_timers(self, decision: Decision[MachineRecord]) -> None:
+        for timer in decision.timers:
+            if timer.command is None:
+                self._timers.cancel(timer.key)
+            else:
+                self._set_timer(timer.key, timer.after_ms / 1000, timer.command, timer.grace_ms / 1000)
+
+    def _set_timer(self, key: Hashable, after_s: float, command: Command | str, grace_s: float = 0.0) -> None:
         at = trio.current_time() + after_s
-        self._timers.set(key, at, command)
+        self._timers.set(key, at, command, grace_s)
         if self._sleep is not None and at < self._sleep.deadline:
             self._sleep.deadline = at
         if not self._is_task_running:
@@ -607,20 +646,49 @@ class Shard(Generic[Command, MachineRecord]):
     async def _wait_for_commit(self) -> None:
         """Wait until the applied records are committed.
 
-        After a timeout, or if the ISR becomes too small, fail the waiting requests. Their records remain in the log.
+        If replication times out or the ISR becomes too small, fail the waiting requests. Their records remain in the log.
+        If this broker's flush is what takes so long, only return, so that the caller waits again.
         """
-        pause_s = 0.0
-        with trio.move_on_after(self._options.commit_timeout_s):
+        began = trio.current_time()
+        is_under_min_isr = False
+        with trio.move_on_after(self._options.commit_timeout_s) as timeout:
             try:
                 await self._partition.wait_high_watermark(self._applied_end_offset)
             except ApiError as error:
                 if error.code is not ErrorCode.NOT_ENOUGH_REPLICAS_AFTER_APPEND:
                     raise
-                pause_s = DEFERRED_RETRY_S
-            else:
-                self._is_stalled = False
-                return
+                is_under_min_isr = True
+        self._extend_blocked_timers(trio.current_time() - began)
 
+        if is_under_min_isr:
+            self._fail_waiting_requests()
+            await trio.sleep(DEFERRED_RETRY_S)
+        elif not timeout.cancelled_caught or not self._in_flight:
+            self._is_stalled = False
+        elif not self._partition.awaits_flush(self._applied_end_offset):
+            self._fail_waiting_requests()
+        elif not self._is_stalled:
+            self._is_stalled = True
+            logger.warning(
+                "Requests to the coordinator of %s are waiting for the disk: a flush has taken more than %g s",
+                self.name,
+                self._options.commit_timeout_s,
+            )
+
+    def _blocked_tickets(self) -> list[Ticket]:
+        """Return the requests that wait for the commit. Those that the machine has parked wait for other clients."""
+        tickets = [reply.ticket for reply in self._replies]
+        return tickets + [ticket for _, ticket in self._queue if ticket is not None]
+
+    def _extend_blocked_timers(self, waited_s: float) -> None:
+        if self._sessions is None:
+            return
+        waiting = self._waiting
+        commands = [waiting[ticket].command for ticket in self._blocked_tickets() if ticket in waiting]
+        for key in self._sessions.blocked_timer_keys(commands, waited_s * 1000):
+            self._timers.extend(key, waited_s)
+
+    def _fail_waiting_requests(self) -> None:
         timeout_error = ApiError(
             ErrorCode.COORDINATOR_NOT_AVAILABLE, f"replication of {self.name} did not complete in time"
         )
@@ -629,13 +697,11 @@ class Shard(Generic[Command, MachineRecord]):
             logger.warning("Failing requests with COORDINATOR_NOT_AVAILABLE: %s", timeout_error.message)
 
         # The queued requests fail too, and only the coordinator's own commands stay (invariant 4).
-        tickets = [reply.ticket for reply in self._replies]
-        tickets += [ticket for _, ticket in self._queue if ticket is not None]
+        tickets = self._blocked_tickets()
         self._replies = []
         self._queue = [(command, None) for command, ticket in self._queue if ticket is None]
         for ticket in tickets:
             self._fail_request(ticket, timeout_error)
-        await trio.sleep(pause_s)
 
     async def _sleep_until_due(self) -> None:
         next_at = self._timers.next_at

@@ -12,14 +12,17 @@ from typing import Generic, TypeVar
 
 Command = TypeVar("Command")
 
+OVERDUE_S = 0.25  # A timer that is noticed this late shows that its owner was blocked.
+
 
 class _Entry(Generic[Command]):
     """One timer. It is due at `at`, and ordered in the heap by `queued_at`. `command` is None once it is cancelled."""
 
-    __slots__ = ("at", "command", "key", "queued_at")
+    __slots__ = ("at", "command", "grace_s", "key", "queued_at")
 
-    def __init__(self, key: Hashable, at: float, command: Command) -> None:
+    def __init__(self, key: Hashable, at: float, command: Command, grace_s: float) -> None:
         self.key = key
+        self.grace_s = grace_s
         self.at = self.queued_at = at
         self.command: Command | None = command
 
@@ -37,16 +40,21 @@ class Timers(Generic[Command]):
     def __len__(self) -> int:
         return len(self._entries)
 
-    def set(self, key: Hashable, at: float, command: Command) -> None:
-        """Schedule `command` for the time `at`, replacing the key's previous timer."""
+    def set(self, key: Hashable, at: float, command: Command, grace_s: float = 0.0) -> None:
+        """Schedule `command` for the time `at`, replacing the key's previous timer.
+
+        Args:
+            grace_s: The first time that `pop_due` finds the timer overdue, it becomes due this much later instead.
+        """
         entry = self._entries.get(key)
         if entry is not None:
             if entry.queued_at <= at:
                 entry.at = at
                 entry.command = command
+                entry.grace_s = grace_s
                 return
             entry.command = None
-        entry = self._entries[key] = _Entry(key, at, command)
+        entry = self._entries[key] = _Entry(key, at, command, grace_s)
         heapq.heappush(self._heap, entry)
         if len(self._heap) > 2 * len(self._entries) + 64:
             self._heap = [entry for entry in self._heap if entry.command is not None]
@@ -61,10 +69,19 @@ class Timers(Generic[Command]):
         self._entries.clear()
         self._heap.clear()
 
+    def extend(self, key: Hashable, seconds: float) -> None:
+        """Delay the key's timer, if it has one."""
+        entry = self._entries.get(key)
+        if entry is not None:
+            entry.at += seconds
+
     def postpone(self, seconds: float, matches: Callable[[Command], bool]) -> None:
+        """Prepare for a jump of the clock: delay the matching timers, and let the others fire without a grace period."""
         for entry in self._entries.values():
             if entry.command is not None and matches(entry.command):
                 entry.at += seconds
+            else:
+                entry.grace_s = 0.0
 
     def pop_due(self, now: float) -> Command | None:
         """Remove the earliest timer that is due and return its command, or return None."""
@@ -78,6 +95,9 @@ class Timers(Generic[Command]):
                 heapq.heapreplace(heap, entry)
             elif entry.at > now:
                 return None
+            elif entry.grace_s and now - entry.at > OVERDUE_S:
+                entry.at = now + entry.grace_s
+                entry.grace_s = 0.0
             else:
                 heapq.heappop(heap)
                 del self._entries[entry.key]

@@ -97,6 +97,9 @@ class MemoryPartition:
     def may_be_deposed(self) -> bool:
         return False
 
+    def awaits_flush(self, _offset: int) -> bool:
+        return False
+
     def replicate(self) -> None:
         """Commit everything that has been appended."""
         self.high_watermark = self.log.log_end_offset

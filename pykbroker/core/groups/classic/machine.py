@@ -14,7 +14,7 @@ from pykbroker.core.coordinator_machine import Ticket
 from pykbroker.core.groups.classic import rebalance
 from pykbroker.core.groups.classic.group import ClassicGroup
 from pykbroker.core.groups.classic.join import join, reject_join, validate_join
-from pykbroker.core.groups.classic.member_sessions import leave, session_expired
+from pykbroker.core.groups.classic.member_sessions import heartbeat, leave, session_expired
 from pykbroker.core.groups.classic.states import ClassicGroupState
 from pykbroker.core.groups.commands import (
     CommandForGroup,
@@ -22,6 +22,7 @@ from pykbroker.core.groups.commands import (
     DescribeGroup,
     GroupDescription,
     GroupDowngraded,
+    Heartbeat,
     InitialDelayExpired,
     Join,
     JoinExpired,
@@ -74,6 +75,13 @@ class ClassicGroupManager(GroupManager):
         elif isinstance(command, RevokeAll):
             rebalance.revoke_all(ctx, group)
             ctx.out.reply(ticket, ErrorCode.NONE)
+
+    def try_without_writing(self, ctx: DecisionContext, command: CommandForGroup, ticket: Ticket) -> bool:
+        group = self._find(command.group_id)
+        if group is None or not isinstance(command, Heartbeat):
+            return False
+        ctx.out.reply(ticket, heartbeat(ctx.out, group, command))
+        return True
 
     def _join(self, ctx: DecisionContext, command: Join, ticket: Ticket[JoinResult]) -> None:
         group_id = command.group_id
