@@ -48,7 +48,6 @@ from pykbroker.api.eager import start as start_eagerly
 from pykbroker.api.error_codes import client_error
 from pykbroker.api.forwarding import handle_on_controller
 from pykbroker.api.long_requests import RequestThreads, use_and_free
-from pykbroker.api.pending_flushes import FLUSH_AWAITING_APIS, handle_after_flushes
 from pykbroker.api.produce_pipeline import ProducePipeline
 from pykbroker.api.purgatory import DelayedRequest, Purgatory
 from pykbroker.api.recovering_logs import TIMEOUT_FIELDS, handle_after_recovery
@@ -317,8 +316,6 @@ class Dispatcher:
         bound = BoundApi(api, version, self._uses_construct, cache_type_of(api))
         if api.name in CONTROLLER_APIS:
             bound.handle = partial(handle_on_controller, bound, bound.handle)
-        if api.name in FLUSH_AWAITING_APIS:
-            bound.handle = partial(handle_after_flushes, bound.handle)
         if api.name in TIMEOUT_FIELDS:
             bound.handle = partial(handle_after_recovery, bound.handle, api.name)
         for wrapper in self._wrappers:

@@ -4,6 +4,9 @@
 segments below the new start are deleted. The response waits until that is durable on the leader and on all replicas that
 are live or can be elected. It fails with REQUEST_TIMED_OUT if the followers take longer than `timeout_ms`.
 
+Records that wait for a flush can be deleted only after it (pending_flushes.py). If it fails or takes too long, the
+committed records are deleted, which frees a full disk, and the partition fails with the retriable LEADER_NOT_AVAILABLE.
+
 Versions: v2 is flexible.
 
 Kafka counterpart: ReplicaManager.deleteRecords and DelayedDeleteRecords.
@@ -11,12 +14,14 @@ Kafka counterpart: ReplicaManager.deleteRecords and DelayedDeleteRecords.
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from functools import partial
 
 import trio
 
 from pykbroker.api.context import Context
 from pykbroker.api.eager import eager
+from pykbroker.api.long_requests import Steps
 from pykbroker.api.partitions import (
     PARTITION_ERRORS,
     Rows,
@@ -24,10 +29,11 @@ from pykbroker.api.partitions import (
     error_code_of,
     error_rows,
 )
+from pykbroker.api.pending_flushes import wait_for_flushes
 from pykbroker.core.cluster.topics import is_internal
 from pykbroker.errors import ApiError
 from pykbroker.server.partitions.partition import Partition
-from pykbroker.server.partitions.record_deletion import delete_records, wait_low_watermark
+from pykbroker.server.partitions.record_deletion import HIGH_WATERMARK, delete_records, wait_low_watermark
 from wire.errors import ErrorCode
 from wire.messages.delete_records import (
     DeleteRecordsPartition,
@@ -47,14 +53,34 @@ PendingDeletions = list[tuple[DeleteRecordsPartitionResult, Partition, int]]
 
 @eager
 async def handle(ctx: Context, request: DeleteRecordsRequest) -> DeleteRecordsResponse:
+    began_ms = ctx.broker.clock.monotonic_ms()
+    ends = await ctx.run_steps(find_unflushed_ends(ctx, request))
+    unflushed = await wait_for_flushes(ctx, ends, request.timeout_ms)
+
     pending: PendingDeletions = []
     steps = build_rows(
-        request.topics, lambda topic: topic.partitions, partial(delete_on_leader, ctx, pending)
+        request.topics, lambda topic: topic.partitions, partial(delete_on_leader, ctx, pending, unflushed)
     )
     rows = await ctx.run_steps(steps)
     if pending:
-        await ctx.run_in_task(wait_until_durable, ctx, request.timeout_ms, pending)
+        waited_ms = ctx.broker.clock.monotonic_ms() - began_ms
+        await ctx.run_in_task(wait_until_durable, ctx, request.timeout_ms - waited_ms, pending)
     return await ctx.maybe_offload(build_response, rows)
+
+
+def find_unflushed_ends(ctx: Context, request: DeleteRecordsRequest) -> Steps[dict[Partition, int]]:
+    """Return the offset up to which each partition must be flushed, if the request deletes unflushed records of it."""
+    ends = {}
+    for topic in request.topics:
+        for requested in topic.partitions:
+            partition = ctx.broker.replicas.get(topic.name, requested.partition_index)
+            if partition is not None and partition.needs_flush:
+                log_end = partition.log_end_offset
+                offset = log_end if requested.offset == HIGH_WATERMARK else requested.offset
+                if partition.high_watermark < offset <= log_end:
+                    ends[partition] = offset
+            yield
+    return ends
 
 
 async def wait_until_durable(ctx: Context, timeout_ms: int, pending: PendingDeletions) -> None:
@@ -97,7 +123,11 @@ def build_response(rows: Rows[DeleteRecordsTopic, DeleteRecordsPartitionResult])
 
 
 def delete_on_leader(
-    ctx: Context, pending: PendingDeletions, topic: DeleteRecordsTopic, requested: DeleteRecordsPartition
+    ctx: Context,
+    pending: PendingDeletions,
+    unflushed: Collection[Partition],
+    topic: DeleteRecordsTopic,
+    requested: DeleteRecordsPartition,
 ) -> DeleteRecordsPartitionResult:
     """Delete one partition's records on the leader, and return its result."""
     try:
@@ -107,7 +137,7 @@ def delete_on_leader(
                 ErrorCode.INVALID_TOPIC_EXCEPTION,
                 f"Cannot delete records of the internal topic {topic.name}.",
             )
-        offset = delete_records(partition, requested.offset)
+        offset = delete_records(partition, requested.offset, is_flush_late=partition in unflushed)
     except PARTITION_ERRORS as error:
         return error_row(error, topic, requested)
     row = DeleteRecordsPartitionResult(partition_index=requested.partition_index, low_watermark=offset)

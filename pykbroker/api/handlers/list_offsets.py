@@ -7,6 +7,8 @@ storage, which is not supported). A value that is newer than the request's versi
 Followers also accept the debugging replica ID -2. The controller uses it to find the longest log, so the end offset
 then comes with the leader epoch of the last record.
 
+A consumer's lookup that depends on the high watermark first waits for the flush of the earlier records (pending_flushes.py).
+
 A search by timestamp can be slow, so it runs in steps in the request's task, and stops if the client disconnects.
 
 Versions:
@@ -14,7 +16,7 @@ Versions:
 - v0 returns up to max_num_offsets segment base offsets by file modification time, and knows only -1 and -2.
 - v1 returns one offset, by record timestamp (KIP-79).
 - v2 adds the isolation level, v4 leader epochs (KIP-320), and v5 OFFSET_NOT_AVAILABLE from a new leader (KIP-207).
-- v7 adds -3 (KIP-734), v8 -4 (KIP-405), v9 -5 (KIP-1005), v10 a timeout for tiered storage, and v11 -6 (KIP-1023).
+- v7 adds -3 (KIP-734), v8 -4 (KIP-405), v9 -5 (KIP-1005), v10 a timeout (KIP-1075), and v11 -6 (KIP-1023).
 
 Kafka counterpart: ReplicaManager.fetchOffset.
 """
@@ -22,12 +24,14 @@ Kafka counterpart: ReplicaManager.fetchOffset.
 from __future__ import annotations
 
 from collections import Counter
+from collections.abc import Collection
 
 from pykbroker.api.context import Context
 from pykbroker.api.eager import eager
 from pykbroker.api.error_codes import client_code
 from pykbroker.api.long_requests import Steps
 from pykbroker.api.partitions import PARTITION_ERRORS, error_rows
+from pykbroker.api.pending_flushes import wait_for_flushes
 from pykbroker.api.stranded_clients import record_rejection
 from pykbroker.base.machine.time_slice import TimeSlice
 from pykbroker.errors import ApiError
@@ -54,6 +58,7 @@ from wire.messages.list_offsets import (
 )
 
 FIRST_WITH_RECORD_TIMESTAMPS = 1
+FIRST_WITH_TIMEOUT = 10
 FIRST_VERSION = {
     LATEST: 0,
     EARLIEST: 0,
@@ -74,14 +79,37 @@ PendingSearches = list[tuple[ListOffsetsPartitionResponse, Partition, int]]
 
 @eager
 async def handle(ctx: Context, request: ListOffsetsRequest) -> ListOffsetsResponse:
-    response, searches = await ctx.run_steps(look_up_all(ctx, request))
+    ends = await ctx.run_steps(find_unflushed_ends(ctx, request))
+    timeout_ms = request.timeout_ms if ctx.version >= FIRST_WITH_TIMEOUT else None
+    unflushed = await wait_for_flushes(ctx, ends, timeout_ms)
+
+    response, searches = await ctx.run_steps(look_up_all(ctx, request, unflushed))
     if searches:
-        await ctx.run_in_task(run_searches, ctx, request, searches)
+        await ctx.run_in_task(run_searches, ctx, request, searches, unflushed)
     return response
 
 
+def find_unflushed_ends(ctx: Context, request: ListOffsetsRequest) -> Steps[dict[Partition, int]]:
+    """Return the log end offsets of the partitions in which a pending flush can change the result."""
+    ends: dict[Partition, int] = {}
+    if request.replica_id != CONSUMER:
+        return ends
+    for topic in request.topics:
+        for requested in topic.partitions:
+            if depends_on_end(requested.timestamp):
+                partition = ctx.broker.replicas.get(topic.name, requested.partition_index)
+                if partition is not None and partition.needs_flush:
+                    ends[partition] = partition.log_end_offset
+            yield
+    return ends
+
+
+def depends_on_end(timestamp: int) -> bool:
+    return timestamp >= 0 or timestamp in (LATEST, MAX_TIMESTAMP)
+
+
 def look_up_all(
-    ctx: Context, request: ListOffsetsRequest
+    ctx: Context, request: ListOffsetsRequest, unflushed: Collection[Partition]
 ) -> Steps[tuple[ListOffsetsResponse, PendingSearches]]:
     """Return the response, and the timestamp searches that must still complete it."""
     occurrences: Counter[tuple[str, int]] = Counter()
@@ -95,7 +123,7 @@ def look_up_all(
         rows = []
         for requested in topic.partitions:
             is_duplicate = occurrences[topic.name, requested.partition_index] > 1
-            rows.append(look_up(ctx, request, topic.name, requested, is_duplicate, searches))
+            rows.append(look_up(ctx, request, topic.name, requested, is_duplicate, searches, unflushed))
             yield
         topics.append(ListOffsetsTopicResponse(name=topic.name, partitions=rows))
     return ListOffsetsResponse(topics=topics), searches
@@ -108,8 +136,13 @@ def look_up(
     requested: ListOffsetsPartition,
     is_duplicate: bool,
     searches: PendingSearches,
+    unflushed: Collection[Partition],
 ) -> ListOffsetsPartitionResponse:
-    """Return one partition's entry. If its offset needs a search, append that to `searches`."""
+    """Return one partition's entry. If its offset needs a search, append that to `searches`.
+
+    Args:
+        unflushed: The partitions whose high watermark omits records from before the request.
+    """
     row = ListOffsetsPartitionResponse(partition_index=requested.partition_index)
     timestamp = requested.timestamp
     try:
@@ -130,6 +163,8 @@ def look_up(
         if ctx.version < FIRST_WITH_RECORD_TIMESTAMPS:
             if requested.max_num_offsets < 0:
                 raise ApiError(ErrorCode.INVALID_REQUEST)
+            if partition in unflushed and depends_on_end(timestamp):
+                raise ApiError(ErrorCode.LEADER_NOT_AVAILABLE)
             now_ms = ctx.broker.clock.now_ms()
             row.old_style_offsets = segment_offsets(partition, timestamp, requested.max_num_offsets, now_ms)
             return row
@@ -141,6 +176,9 @@ def look_up(
     result = special_offset(partition, timestamp, isolation)
     if timestamp == LATEST and isolation != READ_ALL and not partition.knows_committed_end:
         row.error_code = offset_not_available(ctx)
+    elif timestamp == LATEST and partition in unflushed:
+        # librdkafka's query for the watermarks retries this error, but not OFFSET_NOT_AVAILABLE.
+        row.error_code = int(ErrorCode.LEADER_NOT_AVAILABLE)
     elif result is None:
         searches.append((row, partition, timestamp))
     else:
@@ -156,11 +194,13 @@ def isolation_of(request: ListOffsetsRequest) -> int:
 
 
 def offset_not_available(ctx: Context) -> int:
-    """Return the retriable error of a new leader that does not know the committed offset yet."""
+    """Return the retriable error of a leader that does not know the committed offset yet."""
     return int(client_code("ListOffsets", ctx.version, ErrorCode.OFFSET_NOT_AVAILABLE))
 
 
-async def run_searches(ctx: Context, request: ListOffsetsRequest, searches: PendingSearches) -> None:
+async def run_searches(
+    ctx: Context, request: ListOffsetsRequest, searches: PendingSearches, unflushed: Collection[Partition]
+) -> None:
     """Run the timestamp searches and fill in their entries."""
     turns = TimeSlice(ctx.broker.clock)
     for row, partition, timestamp in searches:
@@ -175,7 +215,8 @@ async def run_searches(ctx: Context, request: ListOffsetsRequest, searches: Pend
         isolation = isolation_of(request)
         if result is not None and result.offset < partition.readable_end_offset(isolation):
             row.timestamp, row.offset, row.leader_epoch = result
-        elif isolation != READ_ALL and not partition.knows_committed_end:
+        elif partition in unflushed or (isolation != READ_ALL and not partition.knows_committed_end):
+            # After LEADER_NOT_AVAILABLE, librdkafka's search would return the offset -1 without raising an error.
             row.error_code = offset_not_available(ctx)
 
 

@@ -29,7 +29,7 @@ from wire.messages.delete_records import (
 
 TIMEOUT_MS = 20_000  # This is shorter than the client's request timeout.
 PARTIAL_DELETIONS = {
-    ErrorCode.LEADER_NOT_AVAILABLE: "and later ones may remain, because the leader does not know its high watermark yet",
+    ErrorCode.LEADER_NOT_AVAILABLE: "and later ones may remain, because the leader has not flushed or replicated them yet",
     ErrorCode.REQUEST_TIMED_OUT: "but only on the leader, because a follower has not confirmed it in time",
     ErrorCode.KAFKA_STORAGE_ERROR: "but the leader could not store that on its disk",
 }

@@ -18,8 +18,11 @@ from wire.errors import ErrorCode
 HIGH_WATERMARK = -1
 
 
-def delete_records(partition: Partition, before_offset: int) -> int:
+def delete_records(partition: Partition, before_offset: int, is_flush_late: bool = False) -> int:
     """Advance the log start offset to `before_offset`, or to the high watermark for -1, and return it.
+
+    Args:
+        is_flush_late: The high watermark omits acknowledged records, because their flush is slow or has failed.
 
     Raises:
         ApiError: NOT_LEADER_OR_FOLLOWER, OFFSET_OUT_OF_RANGE, or POLICY_VIOLATION for a topic that is only compacted.
@@ -35,12 +38,14 @@ def delete_records(partition: Partition, before_offset: int) -> int:
             f"records of {name} cannot be deleted: cleanup.policy does not contain 'delete'",
         )
     end = partition.high_watermark
-    if not partition.knows_committed_end and (before_offset == HIGH_WATERMARK or before_offset > end):
-        # Followers with full disks may need that space to catch up.
+    may_be_too_low = is_flush_late or not partition.knows_committed_end
+    if may_be_too_low and (before_offset == HIGH_WATERMARK or before_offset > end):
+        # A full disk may need that space: a follower's to catch up, or the leader's to flush.
         if before_offset <= partition.log_end_offset:
             _advance_log_start(partition, end)
         raise ApiError(
-            ErrorCode.LEADER_NOT_AVAILABLE, f"the leader of {name} does not know its high watermark yet"
+            ErrorCode.LEADER_NOT_AVAILABLE,
+            f"the records of {name} from offset {end} on are not committed yet",
         )
     offset = end if before_offset == HIGH_WATERMARK else before_offset
     if not 0 <= offset <= end:

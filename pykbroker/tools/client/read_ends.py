@@ -1,6 +1,6 @@
 """The offsets up to which a command reads if it must deliver everything that a topic has.
 
-Two things can hide records from such a command, and neither may end in success:
+Three things can hide records from such a command, and none may end in success:
 
 - An open transaction. A `read_committed` consumer stops at the last stable offset, although other producers have
   committed records after it. So the end is the high watermark at the start, and the command waits until the last stable
@@ -8,6 +8,8 @@ Two things can hide records from such a command, and neither may end in success:
 - A new leader that does not know its high watermark yet (KIP-207). That lasts for as long as too few replicas are in
   sync, as on full disks. It rejects ListOffsets but serves Fetch, whose response has a lower bound of the end. Such an
   end is uncertain. It is good for reading, but a group that is reset to it would repeat records.
+- A leader whose disk is slow or has failed, so that acknowledged records are not flushed and committed yet. It rejects
+  ListOffsets too, and its end is uncertain in the same way.
 
     ends = readable_ends(cluster, topics)
     require_stable(cluster, ends.offsets)
@@ -42,6 +44,7 @@ if TYPE_CHECKING:
 
 TRANSACTION_WAIT_MS = 30_000
 SILENT_ATTEMPTS = 10  # about a second
+UNCERTAIN_END_ERRORS = (ErrorCode.OFFSET_NOT_AVAILABLE, ErrorCode.LEADER_NOT_AVAILABLE)
 
 
 class ReadableEnds(NamedTuple):
@@ -54,8 +57,9 @@ class ReadableEnds(NamedTuple):
         if self.uncertain:
             names = join_first([f"{topic}-{number}" for topic, number in self.uncertain])
             raise CommandError(
-                f"{consequence}, because the high watermark of {names} is unknown since a change of leader"
-                " (OFFSET_NOT_AVAILABLE); that lasts while too few replicas are in sync, such as on full disks"
+                f"{consequence}, because the high watermark of {names} is unknown; that lasts while the leader has not"
+                " flushed its latest records, or while too few replicas are in sync after a change of leader;"
+                " check for a slow, full or failed disk"
             )
 
 
@@ -71,7 +75,7 @@ def readable_ends(
     """
     ends = ReadableEnds({}, [])
     for tp, row in sorted(settled_offset_entries(cluster, topics, LATEST, committed_only).items()):
-        if row.error_code == ErrorCode.OFFSET_NOT_AVAILABLE:
+        if row.error_code in UNCERTAIN_END_ERRORS:
             ends.uncertain.append(tp)
         elif not (skip_errors and row.error_code):
             require_success(row, f"{tp[0]}-{tp[1]}")

@@ -199,7 +199,7 @@ def offset_bounds(
 def settled_offset_entries(
     cluster: Cluster, topics: Sequence[MetadataResponseTopic], time: int, committed_only: bool = False
 ) -> dict[TopicPartition, ListOffsetsPartitionResponse]:
-    """Like `list_offsets_entries`, but retry for the partitions whose leader has just changed."""
+    """Like `list_offsets_entries`, but retry for the partitions whose leader has just changed or is still flushing."""
     entries: dict[TopicPartition, ListOffsetsPartitionResponse] = {}
     moved: list[TopicPartition] = []
     for _ in attempts():

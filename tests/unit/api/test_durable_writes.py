@@ -26,7 +26,9 @@ from wire.framing import FrameReader
 from wire.messages.add_partitions_to_txn import AddPartitionsToTxnTopic
 from wire.messages.delete_records import DeleteRecordsPartition, DeleteRecordsTopic
 from wire.messages.describe_configs import DescribeConfigsResource
+from wire.messages.join_group import JoinGroupRequestProtocol
 from wire.messages.list_offsets import ListOffsetsPartition, ListOffsetsTopic
+from wire.messages.offset_commit import OffsetCommitRequestPartition, OffsetCommitRequestTopic
 from wire.records.batch import TRANSACTIONAL_BIT
 from wire.records.record import Record, build_batch
 
@@ -80,12 +82,29 @@ class SlowDiskBroker:
         response = await self.client.receive("Produce", 9)
         return response.responses[0].partition_responses[0]
 
+    async def list_offsets(self, timestamp=-1, version=5, indexes=(0,), **fields):
+        rows = [ListOffsetsPartition(partition_index=index, timestamp=timestamp) for index in indexes]
+        topics = [ListOffsetsTopic(name="t", partitions=rows)]
+        response = await self.client.request("ListOffsets", version, replica_id=-1, topics=topics, **fields)
+        return response.topics[0].partitions
+
     async def end_offset(self):
-        topics = [
-            ListOffsetsTopic(name="t", partitions=[ListOffsetsPartition(partition_index=0, timestamp=-1)])
-        ]
-        response = await self.client.request("ListOffsets", 5, replica_id=-1, topics=topics)
-        return response.topics[0].partitions[0].offset
+        (row,) = await self.list_offsets()
+        assert row.error_code == 0
+        return row.offset
+
+    async def delete_records(self, offset, timeout_ms=30_000):
+        rows = [DeleteRecordsPartition(partition_index=0, offset=offset)]
+        topics = [DeleteRecordsTopic(name="t", partitions=rows)]
+        response = await self.client.request("DeleteRecords", topics=topics, timeout_ms=timeout_ms)
+        return response.topics[0].partitions[0]
+
+    async def write_one_flushed_and_one_unflushed(self, flush_s):
+        await send_batch(self.client, "t", batch_of(b"a"))
+        self.flush_s = flush_s
+        await send_batch(self.client, "t", batch_of(b"b"), acks=1)
+        await trio.sleep(FLUSH_S / 10)  # The flush has begun, and other jobs are fast again.
+        self.flush_s = 0.0
 
 
 def run(scenario, settings=None):
@@ -179,23 +198,132 @@ def test_client_finds_its_own_unflushed_writes():
         assert await stage.end_offset() == 1
 
         await send_batch(stage.client, "t", batch_of(b"b"), acks=1)
-        topics = [
-            DeleteRecordsTopic(name="t", partitions=[DeleteRecordsPartition(partition_index=0, offset=2)])
-        ]
-        response = await stage.client.request("DeleteRecords", topics=topics, timeout_ms=30_000)
-        assert response.topics[0].partitions[0].low_watermark == 2
+        assert (await stage.delete_records(2)).low_watermark == 2
 
     run(scenario)
 
 
-def test_list_offsets_does_not_wait_for_a_hung_disk():
+@pytest.mark.parametrize(
+    ("version", "timeout_ms", "wait_s"),
+    [(0, 0, 5), (5, 0, 5), (10, 0, 2), (10, 20_000, 10), (10, 60_000, 15)],
+)
+def test_end_offset_of_a_hung_disk_is_a_retriable_error(version, timeout_ms, wait_s):
     async def scenario(stage):
-        stage.flush_s = 500
-        await send_batch(stage.client, "t", batch_of(b"a"), acks=1)
-        with trio.fail_after(5):
-            assert await stage.end_offset() == 0
+        await stage.write_one_flushed_and_one_unflushed(flush_s=500)
+        watch = Stopwatch()
+        rows = await stage.list_offsets(version=version, indexes=(0, 1), timeout_ms=timeout_ms)
+        assert [row.error_code for row in rows] == [ErrorCode.LEADER_NOT_AVAILABLE, 0]
+        assert watch.flushes == wait_s / FLUSH_S
 
     run(scenario)
+
+
+def test_search_on_a_hung_disk_finds_committed_records_and_never_reports_that_there_is_none():
+    async def scenario(stage):
+        await stage.write_one_flushed_and_one_unflushed(flush_s=500)
+        (found,) = await stage.list_offsets(timestamp=0)
+        assert (found.error_code, found.offset) == (0, 0)
+        (missing,) = await stage.list_offsets(timestamp=2**62)
+        assert missing.error_code == ErrorCode.OFFSET_NOT_AVAILABLE
+
+    run(scenario)
+
+
+def test_requests_for_committed_offsets_do_not_wait_for_a_flush():
+    async def scenario(stage):
+        await stage.write_one_flushed_and_one_unflushed(flush_s=500)
+        watch = Stopwatch()
+        (earliest,) = await stage.list_offsets(timestamp=-2)
+        assert (earliest.error_code, earliest.offset) == (0, 0)
+        assert (await stage.delete_records(3)).error_code == ErrorCode.OFFSET_OUT_OF_RANGE
+        assert (await stage.delete_records(1)).low_watermark == 1
+        assert watch.flushes == 0
+
+    run(scenario)
+
+
+def test_later_writes_do_not_prolong_the_wait_for_the_end_offset():
+    async def scenario(stage):
+        writer = await stage.connect()
+
+        async def keep_writing():
+            while True:
+                await send_batch(writer, "t", batch_of(b"a"), acks=1)
+                await trio.sleep(FLUSH_S / 5)
+
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(keep_writing)
+            await trio.sleep(FLUSH_S * 1.5)
+            acknowledged = stage.partition.log_end_offset
+            assert acknowledged <= await stage.end_offset() < stage.partition.log_end_offset
+            nursery.cancel_scope.cancel()
+
+    run(scenario)
+
+
+@pytest.mark.parametrize("offset", [-1, 2])
+@pytest.mark.parametrize(
+    ("flush_s", "error", "log_start"), [(10, 0, 2), (500, ErrorCode.LEADER_NOT_AVAILABLE, 1)]
+)
+def test_delete_records_succeeds_only_if_it_has_deleted_the_unflushed_records(
+    offset, flush_s, error, log_start
+):
+    async def scenario(stage):
+        await stage.write_one_flushed_and_one_unflushed(flush_s)
+        assert (await stage.delete_records(offset)).error_code == error
+        assert stage.partition.log_start_offset == log_start
+
+    run(scenario)
+
+
+@pytest.mark.parametrize("code", [errno.EIO, errno.ENOSPC])
+def test_committed_records_can_be_read_and_deleted_after_a_failed_flush(monkeypatch, code):
+    async def scenario(stage):
+        await send_batch(stage.client, "t", batch_of(b"a"))
+        monkeypatch.setattr(MemoryFile, "fsync", Mock(side_effect=failure(code)))
+        await send_batch(stage.client, "t", batch_of(b"b"), acks=1)
+        await trio.sleep(FLUSH_S * 1.5)
+
+        watch = Stopwatch()
+        (row,) = await stage.list_offsets()
+        assert row.error_code == ErrorCode.LEADER_NOT_AVAILABLE
+        assert (await fetch(stage.client, "t")).records
+        assert (await stage.delete_records(-1)).error_code == ErrorCode.LEADER_NOT_AVAILABLE
+        assert (stage.partition.log_start_offset, watch.flushes) == (1, 0)
+
+    run(scenario)
+
+
+def test_member_keeps_its_session_although_its_heartbeat_follows_a_slow_commit_on_its_connection():
+    async def scenario(stage):
+        client = stage.client
+        await client.request("FindCoordinator", 3, key="g")
+        await trio.sleep(10)
+        joined = await client.request(
+            "JoinGroup",
+            3,
+            group_id="g",
+            session_timeout_ms=10_000,
+            rebalance_timeout_ms=10_000,
+            protocol_type="other",
+            protocols=[JoinGroupRequestProtocol(name="range", metadata=b"")],
+        )
+        member = {"group_id": "g", "member_id": joined.member_id}
+        await client.request("SyncGroup", 3, generation_id=joined.generation_id, **member)
+
+        stage.flush_s = 23
+        rows = [OffsetCommitRequestPartition(partition_index=0, committed_offset=1)]
+        topics = [OffsetCommitRequestTopic(name="t", partitions=rows)]
+        for _ in range(2):
+            await client.send(
+                "OffsetCommit", 7, generation_id_or_member_epoch=joined.generation_id, topics=topics, **member
+            )
+        await client.send("Heartbeat", 3, generation_id=joined.generation_id, **member)
+        for _ in range(2):
+            assert (await client.receive("OffsetCommit", 7)).topics[0].partitions[0].error_code == 0
+        assert (await client.receive("Heartbeat", 3)).error_code == 0
+
+    run(scenario, {"offsets.topic.num.partitions": "1"})
 
 
 def test_timeout_does_not_limit_the_flush():

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import json
 import os
 import threading
@@ -11,6 +12,7 @@ from confluent_kafka import Producer
 
 from pykbroker.cli.records import consume
 from pykbroker.server.partitions.partition import Partition
+from pykbroker.testing.simulated.disk import failure
 from pykbroker.tools.client import read_ends, topic_lookup
 from pykbroker.tools.client.cluster import Cluster
 from pykbroker.tools.client.record_files.segment_files import read_segments
@@ -198,6 +200,51 @@ def test_unknown_high_watermark_never_feeds_a_reset(run, new_leader):
 
 
 def test_delete_records_reports_what_it_has_deleted_despite_an_error(run, new_leader, tmp_path):
+    plan = {"partitions": [{"topic": "orders", "partition": 0, "offset": -1}]}
+    (tmp_path / "plan.json").write_text(json.dumps(plan))
+    done = run("kafka-delete-records", "--offset-json-file", str(tmp_path / "plan.json"))
+    assert (done.code, "the records before offset 2 are deleted" in done.out) == (1, True)
+
+
+@pytest.fixture
+def failed_flush(broker, monkeypatch):
+    """orders-0 has two committed records, and a third one that was acknowledged before its flush failed."""
+    broker.create_topic("orders", 1, config={"flush.messages": "1"})
+    broker.produce("orders", "a", "b")
+    # As by default on a real disk, acks=1 does not wait for the flush.
+    monkeypatch.setattr(Partition, "delays_acks", lambda _partition: False)
+    monkeypatch.setattr(topic_lookup, "attempts", lambda: range(2))
+
+    segment = broker._server.replicas.partition("orders", 0).log.segments.active.handle.open()
+    real_fsync = type(segment).fsync
+
+    def fsync(file):
+        if file is segment:
+            raise failure(errno.EIO)
+        real_fsync(file)
+
+    monkeypatch.setattr(type(segment), "fsync", fsync)
+    producer = Producer(broker.client_settings() | {"acks": 1, "log_level": 0})
+    producer.produce("orders", "c")
+    assert producer.flush(DEADLINE_S) == 0
+
+
+@pytest.mark.parametrize(
+    "words",
+    ["export orders --to -", "consume orders --stop-at-end", "consume orders --stop-at-end --committed"],
+)
+def test_failed_flush_delivers_the_committed_records_and_fails(run, failed_flush, words):
+    done = run(*words.split())
+    assert (done.code, done.out.count("\n")) == (1, 2)
+    assert "the high watermark of orders-0 is unknown" in done.err
+
+
+def test_backup_after_a_failed_flush_saves_the_committed_records_and_fails(run, failed_flush, tmp_path):
+    done = run("backup", str(tmp_path / "backup"))
+    assert (done.code, "Topic orders was saved in part" in done.err) == (1, True)
+
+
+def test_delete_records_after_a_failed_flush_reports_what_it_has_deleted(run, failed_flush, tmp_path):
     plan = {"partitions": [{"topic": "orders", "partition": 0, "offset": -1}]}
     (tmp_path / "plan.json").write_text(json.dumps(plan))
     done = run("kafka-delete-records", "--offset-json-file", str(tmp_path / "plan.json"))
