@@ -10,15 +10,16 @@ partition. The bytes are therefore treated in three ways:
 
     the last TAIL_BYTES         written, which is faster than a read from the disk, and also stores the file's length
     earlier, and not cached     left alone, because a read gets them from the disk
-    earlier, and cached         compared with a direct read from the disk, and written if they differ or that read fails
+    earlier, and cached         compared with a direct read from the disk, and written unless they match
 
 Overwriting needs free space on a copy-on-write file system. A lack of it is an error only for bytes that are known to
 differ, so that a broker with a full disk can start.
 
-A file system that answers a direct read from its cache hides the dropped bytes before the tail.
+Some file systems silently answer a direct read from their cache, such as btrfs with compression and ext4 with
+data=journal. So a match counts only if the kernel has charged the thread for reading those bytes from a device.
 
 Example: the flush of 600 MiB fails for 3 MiB in the middle. The next process reads 600 MiB from the disk, and writes
-those 3 MiB and the tail. After a reboot, it would compare nothing and write only the tail.
+the one or two chunks with those 3 MiB, and the tail. After a reboot, it would compare nothing and write only the tail.
 """
 
 from __future__ import annotations
@@ -30,13 +31,15 @@ import sys
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Protocol
 
-from pykbroker.base.machine.linux_calls import cached_pages, pread_aligned
+from pykbroker.base.machine.linux_calls import DIRECT_ALIGNMENT, cached_pages, pread_aligned
 
 if TYPE_CHECKING or sys.platform != "win32":
     import fcntl
+    import resource
 
 TAIL_BYTES = 256 * 1024
-CHUNK_BYTES = 1024 * 1024
+CHUNK_BYTES = 4 * 1024 * 1024
+BLOCK_BYTES = 512  # the unit of getrusage
 OUT_OF_SPACE = (errno.ENOSPC, errno.EDQUOT)
 
 
@@ -88,13 +91,19 @@ def pread_direct(fd: int, length: int, position: int) -> bytes | None:
     if sys.platform != "linux":
         return None
     flags = fcntl.fcntl(fd, fcntl.F_GETFL)
+    blocks_before = resource.getrusage(resource.RUSAGE_THREAD).ru_inblock
     try:
         fcntl.fcntl(fd, fcntl.F_SETFL, flags | os.O_DIRECT)
-        return pread_aligned(fd, length, position)
+        data = pread_aligned(fd, length, position)
     except OSError:
         return None
     finally:
         fcntl.fcntl(fd, fcntl.F_SETFL, flags)
+    blocks_read = resource.getrusage(resource.RUSAGE_THREAD).ru_inblock - blocks_before
+
+    # A hole is not read from the device either, but it differs from the cache.
+    is_from_device = blocks_read * BLOCK_BYTES >= position % DIRECT_ALIGNMENT + len(data)
+    return data if is_from_device or data != os.pread(fd, length, position) else None
 
 
 def select_cached(fd: int, chunks: list[range]) -> list[range]:

@@ -59,7 +59,9 @@ def pread_aligned(descriptor: int, length: int, position: int) -> bytes:
         raise OSError(errno.ENOSYS, "direct reads need Linux")
     skipped = position % DIRECT_ALIGNMENT
     padding = -(skipped + length) % DIRECT_ALIGNMENT
-    with mmap.mmap(-1, skipped + length + padding, flags=mmap.MAP_PRIVATE) as buffer:
+    # btrfs continues from the page cache if a page of the buffer is not mapped yet.
+    flags = mmap.MAP_PRIVATE | mmap.MAP_POPULATE
+    with mmap.mmap(-1, skipped + length + padding, flags=flags) as buffer:
         count = os.preadv(descriptor, [buffer], position - skipped)
         return buffer[skipped : min(count, skipped + length)]
 

@@ -91,3 +91,23 @@ def test_chunk_is_cached_if_any_of_its_pages_is(monkeypatch: pytest.MonkeyPatch)
 
     monkeypatch.setattr(dropped_writes, "cached_pages", Mock(side_effect=OSError(errno.ENODEV, "no mmap")))
     assert dropped_writes.select_cached(0, chunks) == chunks
+
+
+@linux_only
+@pytest.mark.parametrize(
+    ("direct", "blocks_read", "expected"),
+    [(b"cached", 8, b"cached"), (b"cached", 0, None), (bytes(6), 0, bytes(6))],
+    ids=["from the device", "from the cache", "a hole"],
+)
+def test_direct_read_that_matches_the_cache_counts_only_if_it_came_from_the_device(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, direct: bytes, blocks_read: int, expected: bytes | None
+) -> None:
+    path = tmp_path / "file"
+    path.write_bytes(b"cached")
+    usages = [Mock(ru_inblock=100), Mock(ru_inblock=100 + blocks_read)]
+    monkeypatch.setattr(dropped_writes, "resource", Mock(getrusage=Mock(side_effect=usages)))
+    monkeypatch.setattr(dropped_writes, "fcntl", Mock(fcntl=Mock(return_value=0)))
+    monkeypatch.setattr(dropped_writes, "pread_aligned", Mock(return_value=direct))
+
+    with closing(DiskFiles().open(str(path))) as file:
+        assert file.pread_from_disk(6, 0) == expected

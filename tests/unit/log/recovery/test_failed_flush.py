@@ -19,7 +19,7 @@ from wire.records.record import Record, build_batch
 OpenLog = Callable[..., Log]
 SEGMENT = "/d/t-0/00000000000000000000.log"
 BATCH = build_batch([Record(0, 1000, None, b"v" * 100)])
-LARGE_BATCH = build_batch([Record(0, 1000, None, b"v" * (CHUNK_BYTES // 2))])
+LARGE_BATCH = build_batch([Record(0, 1000, None, b"v" * (CHUNK_BYTES // 5))])
 
 
 def abort_transaction(log: Log, epoch: int) -> None:
