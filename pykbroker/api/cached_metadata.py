@@ -20,7 +20,7 @@ class CachedMetadata(Cache):
     max_request_bytes = LARGE_REQUEST_BYTES
 
     def respond(self, ctx: Context, body: bytes) -> CacheResult:
-        if ctx.rejected_by is not None:
+        if ctx.client.rejected_by is not None:
             return None  # The handler may close the connection.
         broker = ctx.broker
         client = ctx.connection

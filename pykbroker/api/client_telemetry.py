@@ -30,7 +30,7 @@ async def get_or_register_client(
     now_ms = ctx.broker.clock.monotonic_ms()
     client = telemetry.client(instance_id, now_ms)
     if client is None:
-        name, version = ctx.software
+        name, version = ctx.client.software
         connection = ctx.connection
         attributes = {
             "client_instance_id": format_uuid(instance_id),

@@ -1,7 +1,8 @@
 """The context that a handler receives together with its request.
 
-Each connection has one `Context` and reuses it, since its requests are handled strictly in sequence. A handler must not
-keep the context after it has responded. A pipelined request continues with a copy.
+A `Context` describes one request, and its `ClientState` has what lasts as long as the connection. A connection reuses the
+context for its next request, so a handler must not keep it after it has responded. Only a pipelined request is still under
+way then: it keeps its context, and the next request gets a new one.
 
 The context's coroutine methods are the ways in which a handler can wait before it has a task (eager.py).
 
@@ -34,6 +35,8 @@ if TYPE_CHECKING:
     from wire.messages.metadata import MetadataResponseBroker
     from wire.messages.share_fetch import ShareFetchRequest
 
+    BrokerList = tuple[list[MetadataResponseBroker], frozenset[int]]
+
 T = TypeVar("T")
 Result = TypeVar("Result")
 Arguments = TypeVarTuple("Arguments")
@@ -60,17 +63,11 @@ def ignore_warning(_connection: Connection, _what: str, _reason: str) -> None:
     """Discard a warning about a client. This is the default for contexts that tests create."""
 
 
-class Context:
-    """The broker, the connection and the header of the current request.
+class ClientState:
+    """What the handlers remember between the requests of one connection.
 
     Attributes:
-        version: The request's API version.
-        request_bytes: The size of its frame.
-        began_ns: The work clock at its arrival, if the API has observers.
-        recorded: What a test broker has recorded of it.
         skips_idle_partitions: A fetch session does not read the partitions that have not changed.
-        has_task: The handler runs in a task of its own. That is false only inside `eager.start`.
-        is_large: The request or its response is large, so slow steps run in worker threads.
         broker_list_cache: The image's brokers, and the broker list for Metadata responses that was built from
             them for this client.
         fetch_waiter: The waiter of the last cached Fetch, which may still be registered with its partitions.
@@ -79,8 +76,45 @@ class Context:
         rejected_by: Such a leader, if it has rejected a request since the last Metadata request.
         is_served_alone: The connection has used a partition of which this broker is the only ISR member.
         first_request_ms: The monotonic time of the connection's first request.
-        quota_usage: The request's quota accounting, or None while no quotas exist.
         software: The name and version of the client software, from ApiVersions.
+    """
+
+    __slots__ = (
+        "broker_list_cache",
+        "fetch_waiter",
+        "first_request_ms",
+        "follower_progress",
+        "has_fetched_nothing",
+        "is_served_alone",
+        "rejected_by",
+        "skips_idle_partitions",
+        "software",
+    )
+
+    def __init__(self, connection: Connection) -> None:
+        self.skips_idle_partitions = True
+        self.broker_list_cache: tuple[object, BrokerList] | None = None
+        self.fetch_waiter: RequestWaiter | None = None
+        self.follower_progress: dict[SessionKey, SessionPartition] | None = None
+        self.has_fetched_nothing = False
+        self.rejected_by: Partition | None = None
+        self.is_served_alone = False
+        self.first_request_ms = connection.last_active_ms
+        self.software = ("unknown", "unknown")
+
+
+class Context:
+    """The broker, the connection and the header of the current request.
+
+    Attributes:
+        version: The request's API version.
+        request_bytes: The size of its frame.
+        began_ns: The work clock at its arrival, if the API has observers.
+        recorded: What a test broker has recorded of it.
+        has_task: The handler runs in a task of its own. That is false only inside `eager.start`.
+        is_large: The request or its response is large, so slow steps run in worker threads.
+        is_pipelined: The connection's next request starts before this one has its response, and needs another context.
+        quota_usage: The request's quota accounting, or None while no quotas exist.
         warn_about_client: Logs a rate-limited warning about the client.
     """
 
@@ -89,23 +123,16 @@ class Context:
         "_time_slice",
         "began_ns",
         "broker",
-        "broker_list_cache",
+        "client",
         "client_id",
         "connection",
         "correlation_id",
-        "fetch_waiter",
-        "first_request_ms",
-        "follower_progress",
-        "has_fetched_nothing",
         "has_task",
         "is_large",
-        "is_served_alone",
+        "is_pipelined",
         "quota_usage",
         "recorded",
-        "rejected_by",
         "request_bytes",
-        "skips_idle_partitions",
-        "software",
         "version",
         "warn_about_client",
     )
@@ -114,44 +141,24 @@ class Context:
         self,
         broker: Services,
         connection: Connection,
+        client: ClientState | None = None,
         threads: RequestThreads | None = None,
         warn_about_client: Callable[[Connection, str, str], None] = ignore_warning,
     ) -> None:
         self.broker = broker
         self.connection = connection
+        self.client = client or ClientState(connection)
         self.version = 0
         self.client_id: str | None = None
         self.correlation_id = self.request_bytes = self.began_ns = 0
         self.recorded: Any = None
-        self.skips_idle_partitions = True
         self.has_task = True
         self.is_large = False
-        self.broker_list_cache: tuple[object, tuple[list[MetadataResponseBroker], frozenset[int]]] | None = (
-            None
-        )
-        self.fetch_waiter: RequestWaiter | None = None
-        self.follower_progress: dict[SessionKey, SessionPartition] | None = None
-        self.has_fetched_nothing = False
-        self.rejected_by: Partition | None = None
-        self.is_served_alone = False
-        self.first_request_ms = connection.last_active_ms
+        self.is_pipelined = False
         self.quota_usage: HandlerQuotas | None = None
-        self.software = ("unknown", "unknown")
         self._threads = threads
         self._time_slice: TimeSlice | None = None
         self.warn_about_client = warn_about_client
-
-    def take_request(self) -> Context:
-        """Return a new context with the current request, so that the connection's next request can use this one."""
-        taken = Context(self.broker, self.connection, self._threads, self.warn_about_client)
-        taken.version = self.version
-        taken.client_id = self.client_id
-        taken.correlation_id = self.correlation_id
-        taken.request_bytes = self.request_bytes
-        taken.began_ns = self.began_ns
-        taken.recorded = self.recorded
-        self.recorded = None
-        return taken
 
     def allows(self, operation: AclOperation, kind: ResourceType, name: str) -> bool:
         """Return whether the client may perform the operation on the resource.

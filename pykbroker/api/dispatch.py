@@ -42,7 +42,7 @@ from pykbroker.api.bound_apis import (
     unsupported_version_frame,
 )
 from pykbroker.api.cached_metadata import CachedMetadata
-from pykbroker.api.context import Context
+from pykbroker.api.context import ClientState, Context
 from pykbroker.api.delayed_operations import DelayedOperation
 from pykbroker.api.eager import start as start_eagerly
 from pykbroker.api.error_codes import client_error
@@ -91,12 +91,28 @@ REQUEST_HEADER_BYTES = REQUEST_HEADER.size
 unpack_header = REQUEST_HEADER.unpack_from
 
 
-class DispatchState(Context):
-    """A connection's context, with what only the dispatcher needs. `caches` has the last cache of each API key."""
+class DispatchState(ClientState):
+    """A connection's state, with what only the dispatcher needs.
 
-    __slots__ = ("caches", "pipeline")
-    caches: dict[int, Cache]
-    pipeline: ProducePipeline | None
+    Attributes:
+        caches: The last cache of each API key.
+        quota_usage: The quota accounting of the latest request, which the next one reuses.
+    """
+
+    __slots__ = ("caches", "pipeline", "quota_usage")
+
+    def __init__(self, connection: Connection) -> None:
+        super().__init__(connection)
+        self.caches: dict[int, Cache] = {}
+        self.pipeline: ProducePipeline | None = None
+        self.quota_usage: QuotaUsage | None = None
+
+
+class DispatchContext(Context):
+    """A context that the dispatcher has created. This class only narrows two types."""
+
+    __slots__ = ()
+    client: DispatchState
     quota_usage: QuotaUsage | None
 
 
@@ -131,7 +147,9 @@ class Dispatcher:
 
     def serve(self, connection: Connection, buffer: Buffer, start: int, end: int) -> ServeResult:
         """Process the request in `buffer[start:end]`, as `server.net.connection.Service` specifies."""
-        ctx: DispatchState = connection.context or self._create_context(connection)
+        ctx: DispatchContext | None = connection.context
+        if ctx is None or ctx.is_pipelined:
+            ctx = self._create_context(connection)
         bound, at = self._read_header(ctx, buffer, start, end)
         if bound is None:
             return unsupported_version_frame(ctx.correlation_id)
@@ -142,7 +160,8 @@ class Dispatcher:
         if self._meter is None:
             ctx.quota_usage = None
             return process(bound, ctx, buffer, at, end)
-        usage = ctx.quota_usage = self._meter.begin(ctx, ctx.quota_usage)
+        usage = self._meter.begin(ctx, ctx.client.quota_usage)
+        ctx.quota_usage = ctx.client.quota_usage = usage
         result = process(bound, ctx, buffer, at, end)
         return usage.end(result) if usage.is_timed or connection.pause else result
 
@@ -173,15 +192,17 @@ class Dispatcher:
             raise ProtocolError(f"{bound.api.name if bound else 'ApiVersions'} v{version}: {error}") from None
         return bound, at
 
-    def _process(self, bound: BoundApi, ctx: DispatchState, buffer: Buffer, at: int, end: int) -> ServeResult:
+    def _process(
+        self, bound: BoundApi, ctx: DispatchContext, buffer: Buffer, at: int, end: int
+    ) -> ServeResult:
         """Take the steps after the header."""
         request: Request = b""
         result: Any = None
         try:
             if bound.cache_type is not None and not (bound.diversions and bound.is_diverted(ctx)):
-                cache = ctx.caches.get(bound.api.key)
+                cache = ctx.client.caches.get(bound.api.key)
                 if cache is None or cache.bound is not bound:
-                    cache = ctx.caches[bound.api.key] = bound.cache_type(bound)
+                    cache = ctx.client.caches[bound.api.key] = bound.cache_type(bound)
                 if end - at < cache.max_request_bytes:
                     request = bytes(buffer[at:end])
                     result = cache.respond(ctx, request)
@@ -199,7 +220,7 @@ class Dispatcher:
         return respond_later(bound, ctx, request, result)
 
     def _delay(
-        self, bound: BoundApi, ctx: DispatchState, request: Request, operation: DelayedOperation[Any]
+        self, bound: BoundApi, ctx: DispatchContext, request: Request, operation: DelayedOperation[Any]
     ) -> ServeResult:
         """Let a request wait, if possible without a task."""
         connection = ctx.connection
@@ -209,8 +230,9 @@ class Dispatcher:
         # A request is charged before it is pipelined, because a throttled connection must not start another.
         if operation.is_waiting_for_flush():
             is_throttled = usage is not None and usage.settle(bound.api.key, request)
-            if not is_throttled and connection.pipeline_request():
-                self._pipeline(bound, ctx, cast("DelayedProduce", operation), cost)
+            charge = 0 if is_throttled else connection.pipeline_request()
+            if charge:
+                self._pipeline(bound, ctx, cast("DelayedProduce", operation), charge, cost)
                 return None
 
         # A task is needed to measure the time of a waiting request, for a request quota.
@@ -224,17 +246,24 @@ class Dispatcher:
         return DELAYED
 
     def _pipeline(
-        self, bound: BoundApi, ctx: DispatchState, operation: DelayedProduce, cost: RequestCost | None
+        self,
+        bound: BoundApi,
+        ctx: DispatchContext,
+        operation: DelayedProduce,
+        charge: int,
+        cost: RequestCost | None,
     ) -> None:
-        if ctx.pipeline is None:
-            ctx.pipeline = ProducePipeline(ctx.connection, self._pipeline_purgatory)
-        own_ctx = cast("DispatchState", ctx.take_request())
-        operation.use_context(own_ctx)
+        ctx.is_pipelined = True
+        ctx.quota_usage = None  # The quotas are settled, and the next request reuses the accounting.
+
+        client = ctx.client
+        if client.pipeline is None:
+            client.pipeline = ProducePipeline(ctx.connection, self._pipeline_purgatory)
         # The decoded request has no records any more, unlike the bytes that a cache was given.
-        ctx.pipeline.add(operation, partial(respond, bound, own_ctx, operation.appender.request), cost)
+        client.pipeline.add(operation, partial(respond, bound, ctx, operation.appender.request), charge, cost)
 
     def _process_timed(
-        self, bound: BoundApi, ctx: DispatchState, buffer: Buffer, at: int, end: int
+        self, bound: BoundApi, ctx: DispatchContext, buffer: Buffer, at: int, end: int
     ) -> ServeResult:
         assert self.costs is not None
         cost = self.costs[bound.api.name]
@@ -245,7 +274,7 @@ class Dispatcher:
         return TimedAwaitable(result, cost) if isinstance(result, Awaitable) else result
 
     async def _process_large(
-        self, bound: BoundApi, ctx: DispatchState, buffer: Buffer, at: int, end: int
+        self, bound: BoundApi, ctx: DispatchContext, buffer: Buffer, at: int, end: int
     ) -> ResponseFrame | None:
         """Take the same steps for a request whose decoding, encoding and freeing need worker threads."""
         size = end - at
@@ -270,21 +299,25 @@ class Dispatcher:
                 del request
                 await self._threads.free(only_reference)
 
-    def _create_context(self, connection: Connection) -> DispatchState:
-        ctx = DispatchState(self._broker, connection, self._threads, self.warn_about_client)
-        ctx.caches = {}
-        ctx.pipeline = None
-        ctx.skips_idle_partitions = not self._uses_construct
+    def _create_context(self, connection: Connection) -> DispatchContext:
+        """Create the context for a connection's first request, or for one that follows a pipelined request."""
+        if connection.context is None:
+            client = DispatchState(connection)
+            client.skips_idle_partitions = not self._uses_construct
+        else:
+            client = connection.context.client
+        ctx = DispatchContext(self._broker, connection, client, self._threads, self.warn_about_client)
         connection.attach_context(ctx)
         return ctx
 
     def closed(self, connection: Connection, reason: str | None) -> None:
         """Log a warning if the peer violated the protocol, and a debug line for a normal disconnect."""
-        ctx = connection.context
-        if ctx is not None and ctx.fetch_waiter is not None:
-            ctx.fetch_waiter.close_if_suspended()
-        if ctx is not None and ctx.pipeline is not None:
-            ctx.pipeline.discard()
+        if connection.context is not None:
+            client: DispatchState = connection.context.client
+            if client.fetch_waiter is not None:
+                client.fetch_waiter.close_if_suspended()
+            if client.pipeline is not None:
+                client.pipeline.discard()
         if reason is None:
             logger.debug("%s disconnected", connection.peer)
         else:
@@ -338,7 +371,7 @@ def cache_type_of(api: Api) -> type[Cache] | None:
 
 
 def respond(
-    bound: BoundApi, ctx: DispatchState, request: Request, response: ResponseBody
+    bound: BoundApi, ctx: DispatchContext, request: Request, response: ResponseBody
 ) -> ResponseFrame | None:
     """Take the last two steps."""
     if ctx.quota_usage is not None or bound.observers:
@@ -347,7 +380,7 @@ def respond(
 
 
 async def respond_later(
-    bound: BoundApi, ctx: DispatchState, request: Request, pending: Awaitable[ResponseBody]
+    bound: BoundApi, ctx: DispatchContext, request: Request, pending: Awaitable[ResponseBody]
 ) -> ResponseFrame | None:
     """Wait for a handler, and take the last two steps. Raise only ProtocolError."""
     try:
@@ -364,7 +397,7 @@ async def respond_later(
         ctx.is_large = False
 
 
-def account(bound: BoundApi, ctx: DispatchState, request: Request, response: ResponseBody) -> ResponseBody:
+def account(bound: BoundApi, ctx: DispatchContext, request: Request, response: ResponseBody) -> ResponseBody:
     """Charge the quotas and notify the observers. Return the response with its throttle time."""
     if ctx.quota_usage is not None and (throttle_ms := ctx.quota_usage.settle(bound.api.key, request)):
         if isinstance(response, Encoded):

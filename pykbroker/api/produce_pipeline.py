@@ -31,18 +31,19 @@ MAX_RESPONSES_AT_ONCE = 256  # Encoding them takes a millisecond or two.
 class ProducePipeline:
     """The pipelined requests of a connection. `purgatory` must not be the one for its current request."""
 
-    __slots__ = ("_connection", "_cost", "_purgatory", "_requests")
+    __slots__ = ("_connection", "_cost", "_encoded_charge", "_purgatory", "_requests")
 
     def __init__(self, connection: Connection, purgatory: Purgatory) -> None:
         self._connection = connection
         self._purgatory = purgatory
-        self._requests: deque[tuple[DelayedProduce, Encode]] = deque()
+        self._requests: deque[tuple[DelayedProduce, Encode, int]] = deque()  # with their charges
+        self._encoded_charge = 0  # of the requests whose responses `_send` is about to get
         self._cost: RequestCost | None = None
 
-    def add(self, operation: DelayedProduce, encode: Encode, cost: RequestCost | None) -> None:
-        """Queue a request for which `Connection.pipeline_request` has returned True."""
+    def add(self, operation: DelayedProduce, encode: Encode, charge: int, cost: RequestCost | None) -> None:
+        """Queue a request for which `Connection.pipeline_request` has returned `charge`."""
         self._cost = cost
-        self._requests.append((operation, encode))
+        self._requests.append((operation, encode, charge))
         if len(self._requests) == 1:
             self._wait_for_oldest()
 
@@ -52,7 +53,7 @@ class ProducePipeline:
             self._requests.pop()
 
     def _wait_for_oldest(self) -> None:
-        operation, _ = self._requests[0]
+        operation, _, _ = self._requests[0]
         self._purgatory.add(
             DelayedRequest(
                 self._connection, operation, self._encode_ready, close_on_error, self._send, self._cost
@@ -63,21 +64,22 @@ class ProducePipeline:
         """Remove the oldest request and those after it that are complete, and return their responses."""
         requests = self._requests
         parts: ResponseFrame = []
-        _, encode = requests.popleft()
+        _, encode, self._encoded_charge = requests.popleft()
         parts += encode(oldest) or ()
         for _ in range(min(len(requests), MAX_RESPONSES_AT_ONCE - 1)):
-            operation, encode = requests[0]
+            operation, encode, charge = requests[0]
             response = operation.response_if_settled()
             if response is None:
                 break
             requests.popleft()
             parts += encode(response) or ()
+            self._encoded_charge += charge
         return parts
 
     def _send(self, parts: ResponseFrame | None) -> None:
         if self._requests:
             self._wait_for_oldest()
-        self._connection.send_pipelined(parts, len(self._requests))
+        self._connection.send_pipelined(parts, self._encoded_charge)
 
 
 def close_on_error(failing: Awaitable[Any]) -> Awaitable[Any]:

@@ -60,10 +60,10 @@ class QuotaUsage:
 
     __slots__ = (
         "_began_ns",
-        "_ctx",
         "_worked_ns",
         "account",
         "client_id",
+        "ctx",
         "is_exempt",
         "is_timed",
         "meter",
@@ -74,7 +74,7 @@ class QuotaUsage:
 
     def __init__(self, meter: QuotaMeter, ctx: Context) -> None:
         self.meter = meter
-        self._ctx = ctx
+        self.ctx = ctx
         self.client_id = ctx.client_id
         self.version = meter.quotas.version
         self.account: ClientAccount = meter.quotas.account(
@@ -91,7 +91,7 @@ class QuotaUsage:
         if self.is_timed:
             self.suspend()
         if type(result) is list or result is None:
-            return result if self._ctx.connection.pause is None else as_coroutine(result)
+            return result if self.ctx.connection.pause is None else as_coroutine(result)
         return self._time(result) if self.is_timed and not isinstance(result, list | Delayed) else result
 
     async def _time(self, waiting: Awaitable[ResponseFrame | None]) -> ResponseFrame | None:
@@ -195,7 +195,7 @@ class QuotaUsage:
             if key == PRODUCE:
                 if account.produce is not None:
                     throttle_ms = account.produce.record_and_throttle(
-                        self._ctx.request_bytes, self._ctx.connection.last_active_ms
+                        self.ctx.request_bytes, self.ctx.connection.last_active_ms
                     )
             elif key in INTER_BROKER_APIS:
                 self.is_exempt = True
@@ -206,7 +206,7 @@ class QuotaUsage:
                 throttle_ms = max(throttle_ms, self.charge_time())
             self.throttle_ms = throttle_ms
         if throttle_ms:
-            self._ctx.connection.pause_after_response(partial(sleep_while_open, throttle_ms))
+            self.ctx.connection.pause_after_response(partial(sleep_while_open, throttle_ms))
         return throttle_ms
 
 
@@ -222,6 +222,7 @@ class QuotaMeter:
         """Return the usage of the request whose header has just been read. `usage` is that of the previous one."""
         if usage is None or usage.version != self.quotas.version or usage.client_id != ctx.client_id:
             usage = QuotaUsage(self, ctx)
+        usage.ctx = ctx
         usage.is_exempt = False
         usage.throttle_ms = usage.overdrawn = None
         if usage.is_timed:

@@ -42,22 +42,22 @@ def record_rejection(ctx: Context, topic: str | None, index: int) -> None:
     """Record that the client gets an error for a partition."""
     partition = None if topic is None else ctx.broker.replicas.get(topic, index)
     if partition is not None and is_cut_off(partition):
-        ctx.rejected_by = partition
+        ctx.client.rejected_by = partition
 
 
 def record_fetch(ctx: Context, partitions: Iterable[Partition]) -> None:
     """Record that a consumer fetches these partitions without an error. `Appender.write` records the writes."""
     if any(each.is_leader and len(each.isr) == 1 for each in partitions):
-        ctx.is_served_alone = True
+        ctx.client.is_served_alone = True
 
 
 def disconnect_if_stranded(ctx: Context) -> None:
     """Apply rule 1 to a Metadata request, by raising Disconnect."""
-    partition = ctx.rejected_by
-    ctx.rejected_by = None
+    partition = ctx.client.rejected_by
+    ctx.client.rejected_by = None
     if partition is None or not is_cut_off(partition):
         return
-    if ctx.is_served_alone and _has_searched_recently(ctx, partition):
+    if ctx.client.is_served_alone and _has_searched_recently(ctx, partition):
         return
     if not any(map(_leads_in_sync_followers, ctx.broker.replicas)):
         raise Disconnect(
@@ -70,10 +70,12 @@ def _has_searched_recently(ctx: Context, partition: Partition) -> bool:
     replication = ctx.broker.replication
     if replication is None or partition.followers is None:
         return False
-    if ctx.connection.last_active_ms - ctx.first_request_ms >= KEEP_MS:
+    if ctx.connection.last_active_ms - ctx.client.first_request_ms >= KEEP_MS:
         return False
     search_ms = 0 if replication.fetchers.do_all_leaders_refuse() else SEARCH_MS
-    return partition.followers.has_silent_follower(ctx.first_request_ms - search_ms, counts_eligible=False)
+    return partition.followers.has_silent_follower(
+        ctx.client.first_request_ms - search_ms, counts_eligible=False
+    )
 
 
 def _leads_in_sync_followers(partition: Partition) -> bool:

@@ -242,7 +242,7 @@ class CachedFetch(WaitingFetch[ResponseBody]):
         assert self.partitions is not None
         # The connection keeps its waiter, because the next fetch usually has the same partitions.
         isolation = self.fetch.isolation
-        waiter = self.ctx.fetch_waiter
+        waiter = self.ctx.client.fetch_waiter
         if waiter is None or not waiter.reuse(self.partitions, self.missing_bytes, isolation, on_resume):
             waiter = RequestWaiter(
                 self.partitions,
@@ -251,7 +251,7 @@ class CachedFetch(WaitingFetch[ResponseBody]):
                 isolation,
                 on_resume,
             )
-            self.ctx.fetch_waiter = waiter
+            self.ctx.client.fetch_waiter = waiter
         self.waiter = waiter
         self.watch_connection()
 

@@ -87,9 +87,9 @@ class Fetch:
         self.plan = ctx.broker.fetches.sessions.begin(
             self.request, requested, uses_topic_ids, self.is_follower, now_ms
         )
-        if self.is_follower and ctx.follower_progress and not self.plan.error:
-            restore_sent(self.plan.active_partitions(), ctx.follower_progress)
-            ctx.follower_progress = None
+        if self.is_follower and ctx.client.follower_progress and not self.plan.error:
+            restore_sent(self.plan.active_partitions(), ctx.client.follower_progress)
+            ctx.client.follower_progress = None
 
     def idle_partitions(self) -> IdlePartitions | None:
         """Return the idle partitions of the session, unless there is none, or a later request has taken it over."""
@@ -102,7 +102,7 @@ class Fetch:
         """Report the request to the idle partitions of its session, which may activate some."""
         ctx = self.ctx
         session = self.plan.session
-        if session is None or not ctx.skips_idle_partitions:
+        if session is None or not ctx.client.skips_idle_partitions:
             return
         roles: tuple[Role, ...] = ROLES_FOR_CONSUMERS
         if self.is_follower:

@@ -40,7 +40,7 @@ def finish_session(fetch_pass: FetchPass) -> tuple[ErrorCode, int, PartitionResp
         return broker.fetches.sessions.finish_throttled(plan)
     if not plan.privileged and broker.replicas.options.session_may_have_expired():
         record_fetch(ctx, fetch_pass.readable_partitions())
-    if fetch_pass.cut_off or ctx.has_fetched_nothing:
+    if fetch_pass.cut_off or ctx.client.has_fetched_nothing:
         reject_stranded_consumer(ctx, fetch_pass)
     if plan.privileged:
         ctx.connection.record_replicated(fetch_pass.byte_count)
@@ -50,19 +50,19 @@ def finish_session(fetch_pass: FetchPass) -> tuple[ErrorCode, int, PartitionResp
         plan, fetch_pass.responses, ctx.version >= FIRST_WITH_TOPIC_IDS, broker.clock.monotonic_ms()
     )
     if plan.privileged and session_id == NO_SESSION:
-        ctx.follower_progress = record_sent(responses)
+        ctx.client.follower_progress = record_sent(responses)
     return error, session_id, responses
 
 
 def reject_stranded_consumer(ctx: Context, fetch_pass: FetchPass) -> None:
     """Apply rule 2 of stranded_clients.py to the last pass of a Fetch."""
     has_nothing = bool(fetch_pass.cut_off) and not fetch_pass.byte_count
-    if has_nothing and ctx.has_fetched_nothing:
+    if has_nothing and ctx.client.has_fetched_nothing:
         error = ApiError(ErrorCode.NOT_LEADER_OR_FOLLOWER)
         for position in fetch_pass.cut_off:
             requested, _ = fetch_pass.responses[position]
             fetch_pass.responses[position] = requested, error_row(ctx, requested, error)
-    ctx.has_fetched_nothing = has_nothing
+    ctx.client.has_fetched_nothing = has_nothing
 
 
 def build_response(

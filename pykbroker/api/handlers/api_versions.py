@@ -47,7 +47,7 @@ async def handle(ctx: Context, request: ApiVersionsRequest) -> ApiVersionsRespon
     if ctx.version >= FIRST_WITH_FEATURES:
         name = request.client_software_name
         version = request.client_software_version
-        ctx.software = name[:MAX_SOFTWARE_NAME_LENGTH], version[:MAX_SOFTWARE_NAME_LENGTH]
+        ctx.client.software = name[:MAX_SOFTWARE_NAME_LENGTH], version[:MAX_SOFTWARE_NAME_LENGTH]
         add_features(ctx, response)
     return response
 

@@ -216,15 +216,15 @@ def _build_response(
 
 def _broker_rows(ctx: Context, image: ClusterImage) -> tuple[list[MetadataResponseBroker], frozenset[int]]:
     """Return the entries and IDs of the brokers that have this client's listener. They are cached in the context."""
-    if ctx.broker_list_cache is None or ctx.broker_list_cache[0] is not image.brokers:
+    if ctx.client.broker_list_cache is None or ctx.client.broker_list_cache[0] is not image.brokers:
         rows = []
         for broker in image.brokers.values():
             endpoint = ctx.endpoint(broker.id)
             if endpoint is not None:
                 host, port = endpoint
                 rows.append(MetadataResponseBroker(node_id=broker.id, host=host, port=port, rack=broker.rack))
-        ctx.broker_list_cache = image.brokers, (rows, frozenset(row.node_id for row in rows))
-    return ctx.broker_list_cache[1]
+        ctx.client.broker_list_cache = image.brokers, (rows, frozenset(row.node_id for row in rows))
+    return ctx.client.broker_list_cache[1]
 
 
 def _with_operations(topic: MetadataResponseTopic) -> MetadataResponseTopic:

@@ -6,7 +6,6 @@ from collections.abc import Callable
 
 import trio
 
-from pykbroker.api.context import Context
 from pykbroker.api.delayed_operations import DelayedOperation
 from pykbroker.api.partitions import PARTITION_ERRORS
 from pykbroker.api.producing.appender import Appender, PendingAck
@@ -53,9 +52,6 @@ class DelayedProduce(DelayedOperation[ProduceResponse]):
             if len(batch.partition.isr) > 1 or not batch.partition.needs_flush:
                 return False
         return True
-
-    def use_context(self, ctx: Context) -> None:
-        self.appender.ctx = ctx
 
     def watch(self, on_resume: Callable[[], None] | None) -> None:
         is_settled = self._settle()

@@ -161,7 +161,7 @@ class Appender:
         except PARTITION_ERRORS as error:
             return self.reject_batch(topic, partition, records, header, error)
         if len(partition.isr) == 1:  # See stranded_clients.py.
-            self.ctx.is_served_alone = True
+            self.ctx.client.is_served_alone = True
         base_offset, last_offset, append_time_ms, log_start_offset, _, _ = appended
         row = new_partition_response(partition.index, 0, base_offset, append_time_ms, log_start_offset)
         if partition.high_watermark <= last_offset and (acks == ACKS_ALL or partition.delays_acks()):

@@ -70,6 +70,7 @@ class CachedProduces(Cache):
             return None
         topic = template.topic
         appender = template.appender
+        appender.ctx = ctx  # A pipelined request has kept the previous one.
         if body[end:] != template.tail or not (bound.allows is None or bound.allows(ctx, appender.request)):
             return None
         if is_unopened(ctx, topic.name or topic.topic_id, data.index):

@@ -9,7 +9,7 @@ completed later by the service.
 `RequestState` shows the life of a request. The connection is *muted*, as Kafka mutes a channel, and neither reads nor
 processes anything while
 
-- a request is WAITING or PARKED,
+- its state is WAITING, PARKED or DRAINING,
 - the kernel has not accepted all responses (`ResponseQueue.size`),
 - it waits for memory (`MemoryAccount.is_queued`), or
 - the broker is about to close it (`stop_reading`).
@@ -43,8 +43,9 @@ from __future__ import annotations
 
 import itertools
 from collections.abc import Awaitable, Callable
-from contextlib import closing
+from contextlib import closing, suppress
 from enum import Enum
+from functools import partial
 from typing import Any, Final, Protocol
 
 from pykbroker.base.machine.clock import Clock
@@ -54,7 +55,7 @@ from pykbroker.base.program_log import get_logger
 from pykbroker.core.security.principals import ANONYMOUS, Principal
 from pykbroker.server.net.frame_receiver import FrameReceiver, unpack_length
 from pykbroker.server.net.memory_budget import FREE_BYTES, MemoryAccount, MemoryBudget
-from pykbroker.server.net.pipelining import PipelinedRequests, may_start_behind_others
+from pykbroker.server.net.pipelining import PipelineAccount, may_start_while_pipelining
 from pykbroker.server.net.response_queue import SEND_ABOVE, ResponseQueue
 from wire.errors import FrameError
 from wire.framing import LENGTH_BYTES, check_length
@@ -79,15 +80,25 @@ ServeResult = ResponseFrame | Awaitable[ResponseFrame | None] | Delayed | None
 class RequestState(Enum):
     """The state of a connection's current request.
 
-    IDLE -> SERVING -> IDLE                           The service responds at once, or calls `pipeline_request`.
+    IDLE -> SERVING -> IDLE                           The service responds at once.
     IDLE -> SERVING -> WAITING -> IDLE                `complete` ends the wait.
     IDLE -> SERVING -> (WAITING ->) PARKED -> IDLE    `release_request` comes before `complete`.
+    IDLE -> SERVING -> PIPELINING -> IDLE             `pipeline_request`, and later the last `send_pipelined`.
+
+    In PIPELINING, a Produce request starts as it does in IDLE, and returns to PIPELINING if it is pipelined too or has no
+    response. Whatever must not overtake the pipelined responses waits in DRAINING, until the last `send_pipelined`:
+
+    PIPELINING -> DRAINING -> IDLE                    The next request is not a Produce request, or the peer has sent EOF.
+    SERVING, WAITING or PARKED -> DRAINING -> IDLE    The current request has its response.
+    any state -> DRAINING -> closed                   The peer has violated the protocol.
     """
 
     IDLE = "The next request can be processed."
     SERVING = "`Service.serve` is running."
     WAITING = "The request waits for the broker, and holds its memory."
     PARKED = "The request waits for other clients or for its throttle time, and is no longer charged."
+    PIPELINING = "Earlier requests wait for their responses, and the next Produce request can be processed."
+    DRAINING = "Earlier requests wait for their responses, and the connection's next step waits for those."
 
 
 # A global is faster to load than a member of an enum.
@@ -95,6 +106,8 @@ IDLE: Final = RequestState.IDLE
 SERVING: Final = RequestState.SERVING
 WAITING: Final = RequestState.WAITING
 PARKED: Final = RequestState.PARKED
+PIPELINING: Final = RequestState.PIPELINING
+DRAINING: Final = RequestState.DRAINING
 
 
 class ProtocolError(Exception):
@@ -130,6 +143,7 @@ class Connection:
     """
 
     __slots__ = (
+        "_after_draining",
         "_close_callbacks",
         "_is_stopping",
         "_kept_bytes",
@@ -138,7 +152,7 @@ class Connection:
         "_on_end",
         "_on_evict",
         "_on_sasl_step",
-        "_pipelined",
+        "_pipeline",
         "_receiver",
         "_responses",
         "_sends_files",
@@ -217,8 +231,9 @@ class Connection:
         self.memory = MemoryAccount(self, budget, clock)
         self._receiver = FrameReceiver(transport, self.memory)
         self._responses = ResponseQueue(transport, self.memory)
-        self._pipelined: PipelinedRequests | None = None  # None while there are none
+        self._pipeline = PipelineAccount(budget)
         self._state = IDLE
+        self._after_draining: Callable[[], None] | None = None  # set in DRAINING
         self._is_stopping = False
         self._kept_bytes: int | None = None  # set by `release_buffer` for the waiting request
         self._on_end: Callable[[], None] | None = None
@@ -226,22 +241,22 @@ class Connection:
     @property
     def waiting(self) -> bool:
         """Whether a request is waiting for its response, or for the end of its throttle time."""
-        return self._state is WAITING or self._state is PARKED or self._pipelined is not None
+        return self._state is not IDLE and self._state is not SERVING
 
     @property
     def _is_processing(self) -> bool:
         """Whether a request holds its memory, and closing would lose its result."""
-        return self._state is SERVING or self._state is WAITING
+        return self._state is SERVING or self._state is WAITING or self._state is DRAINING
 
     @property
     def is_pipelining(self) -> bool:
         """Whether earlier requests have yet to get their responses."""
-        return self._pipelined is not None
+        return self._pipeline.byte_count > 0
 
     @property
     def owes_responses(self) -> bool:
         """Whether earlier responses have yet to be sent. Fault injection writes to the transport itself, after those."""
-        return self._responses.size > 0 or self._pipelined is not None
+        return self._responses.size > 0 or self.is_pipelining
 
     @property
     def incomplete_frame_bytes(self) -> int:
@@ -342,28 +357,43 @@ class Connection:
         if is_waiting and self._receiver.unprocessed is None:
             self._receiver.release_waiting(kept_bytes)
 
-    def pipeline_request(self) -> bool:
-        """Let the next Produce request start before this one has its response, and return True, unless a limit forbids it.
+    def pipeline_request(self) -> int:
+        """Let the next Produce request start before this one has its response, unless a limit forbids it.
 
-        The service calls this in `serve`, after `release_buffer`. On True, it returns None and later calls `send_pipelined`.
+        The service calls this in `serve`, after `release_buffer`.
+
+        Returns:
+            The request's charge, or 0 if it is not pipelined. With a charge, the service returns None from `serve`, and
+            later calls `send_pipelined`.
         """
-        pipelined = self._pipelined or PipelinedRequests(self.memory.budget)
-        if self._kept_bytes is None or self.closed or not pipelined.try_add(self._kept_bytes):
-            return False
-        self._pipelined = pipelined
-        self._kept_bytes = None
-        return True
+        if self._kept_bytes is None or self.closed:
+            return 0
+        charge = self._pipeline.try_charge(self._kept_bytes)
+        if charge:
+            self._kept_bytes = None
+        return charge
 
-    def send_pipelined(self, frames: ResponseFrame | None, remaining_count: int) -> None:
-        """Send the responses of the oldest pipelined requests, after which `remaining_count` are still owed."""
-        self._forget_pipelined(remaining_count)
+    def send_pipelined(self, frames: ResponseFrame | None, charge: int) -> None:
+        """Send the responses of the oldest pipelined requests. `charge` is the sum of their charges."""
+        if self.closed:
+            return
+        self._pipeline.release(charge)
+        if self._pipeline.byte_count:
+            self.reply(frames)
+            return
+
+        next_step = self._after_draining
+        self._after_draining = None
+        if self._state is PIPELINING:
+            self._state = IDLE
         self.reply(frames)
+        if next_step is not None:
+            next_step()
 
-    def _forget_pipelined(self, remaining_count: int) -> None:
-        if self._pipelined is not None:
-            self._pipelined.keep_newest(remaining_count)
-            if not remaining_count:
-                self._pipelined = None
+    def _drain(self, next_step: Callable[[], None]) -> None:
+        """Mute the connection until the pipelined requests have their responses, and then call `next_step`."""
+        self._state = DRAINING
+        self._after_draining = next_step
 
     @property
     def is_waiting_for_peer(self) -> bool:
@@ -403,7 +433,8 @@ class Connection:
         self.closed = True
         self._receiver.clear()
         self._responses.clear()
-        self._forget_pipelined(0)
+        self._pipeline.release(self._pipeline.byte_count)
+        self._after_draining = None
         self.memory.release_all()
         try:
             with closing(self.transport):
@@ -431,18 +462,19 @@ class Connection:
 
     def _close_at_eof(self) -> None:
         self._record_peer_close()
-        self._close_after_pipelined(None)
-
-    def _close_after_pipelined(self, reason: str | None) -> None:
-        """Close the connection when the pipelined requests have their responses, which a retry would duplicate."""
-        if self._pipelined is None:
-            self.close(reason)
+        if self._state is PIPELINING:
+            self._drain(partial(self.complete, None))  # The EOF is read again when all responses are sent.
         else:
-            self._state = WAITING
-            self.spawn(self._wait_and_close, self._pipelined, reason)
+            self.close()
 
-    async def _wait_and_close(self, pipelined: PipelinedRequests, reason: str | None) -> None:
-        await pipelined.wait_until_empty()
+    def _close_after_violation(self, reason: str) -> None:
+        """Close the connection, but first try to respond to the pipelined requests, which a retry would duplicate."""
+        if self.is_pipelining:
+            self._drain(partial(self._close_after_violation, reason))
+            return
+        if self._responses.size:
+            with suppress(OSError):  # The peer is gone, and the violation remains the reason.
+                self._responses.send(self._sends_files)
         self.close(reason)
 
     def _proceed(self, only_send: bool = False) -> bool:
@@ -452,7 +484,7 @@ class Connection:
         try:
             return self._pump(only_send)
         except ProtocolError as error:
-            self._close_after_pipelined(str(error))
+            self._close_after_violation(str(error))
         except OSError as error:
             self._close_failed(error)
         except Exception:
@@ -493,7 +525,7 @@ class Connection:
             # Stop if there is no input, if the connection is muted, or if its turn is over.
             if not (receiver.is_readable or receiver.unprocessed) or self._is_stopping:
                 break
-            if self._state is WAITING or self._state is PARKED or self.closed or memory.is_queued:
+            if (self._state is not IDLE and self._state is not PIPELINING) or self.closed or memory.is_queued:
                 break
             now_ms = self._now_ms()
             self.last_active_ms = now_ms
@@ -529,10 +561,9 @@ class Connection:
         try:
             while True:
                 start = at + LENGTH_BYTES
-                if self._pipelined is not None and not may_start_behind_others(data, at, size):
-                    # Wait as a request without a response would, which continues after the pipelined ones.
-                    self._state = SERVING
-                    self._begin_wait(as_coroutine(None), data, start, size)
+                if self._state is PIPELINING and not may_start_while_pipelining(data, at, size):
+                    self._drain(partial(self.complete, None))
+                    self._charge_waiting(data, start, size)
                     break
                 if start > size:
                     self._receiver.keep_incomplete(data, at)
@@ -554,9 +585,11 @@ class Connection:
                 self._state = SERVING
                 result = self.service.serve(self, data, start, end)
                 at = end
-                if type(result) is list and self._pipelined is not None:
-                    result = as_coroutine(result)
                 if type(result) is list:
+                    if self._pipeline.byte_count:
+                        self._drain(partial(self.complete, result))
+                        self._charge_waiting(data, start, size)
+                        break
                     self._state = IDLE
                     parts += result
                     (length,) = unpack_length(result[0])  # type: ignore[arg-type]  # never a file part
@@ -564,7 +597,7 @@ class Connection:
                     if pending > SEND_ABOVE:
                         break
                 elif result is None:
-                    self._state = IDLE
+                    self._state = PIPELINING if self._pipeline.byte_count else IDLE
                 else:
                     self._begin_wait(result, data, start, size)  # type: ignore[arg-type]  # It is no list.
                     break
@@ -583,7 +616,8 @@ class Connection:
                 self._receiver.keep_unprocessed(data, at, size)
             return
         if data.__class__ is bytearray:  # a frame that arrived in pieces
-            self._receiver.finish_frame(data, is_waiting=self._state is not IDLE)
+            is_waiting = self._state is not IDLE and self._state is not PIPELINING
+            self._receiver.finish_frame(data, is_waiting)
         if self._kept_bytes is not None:  # The service released the buffer before its request began to wait.
             self.release_buffer(self._kept_bytes)
 
@@ -593,46 +627,49 @@ class Connection:
         """Mute the connection, because the request at `data[start]` waits."""
         if self._state is SERVING:
             self._state = WAITING
-            if size > FREE_BYTES and not self.closed:
-                self._receiver.charge_waiting(data, start)
+            self._charge_waiting(data, start, size)
         else:  # The service has called `release_request`.
             self._state = PARKED
         if result is not DELAYED:
             self.spawn(self.await_response, result)
 
+    def _charge_waiting(self, data: Buffer, start: int, size: int) -> None:
+        if size > FREE_BYTES and not self.closed:
+            self._receiver.charge_waiting(data, start)
+
     async def await_response(self, waiting: Awaitable[ResponseFrame | None]) -> None:
         """Wait for a request's response, send it, and unmute the connection. An error closes only this connection."""
         try:
             frame = await waiting
-            if self._pipelined is not None:
-                await self._pipelined.wait_until_empty()
-            if self.pause is not None:
-                self.release_request()
-                pause = self.pause
-                self.pause = None
-                self._receiver.discard_waiting()
-                self._on_end = None
-                self._on_evict = None
-                self.reply(frame)
-                frame = None
-                await pause(self)
             self.complete(frame, is_own_turn=True)
         except ProtocolError as error:
-            self._close_after_pipelined(str(error))
+            self._close_after_violation(str(error))
         except Exception:
             self.close_after_bug()
 
     def complete(self, frame: ResponseFrame | None, *, is_own_turn: bool = False) -> None:
         """Send the response of the waiting request, and unmute the connection. `is_own_turn` is as in `reply`."""
-        if self.pause is not None or self._pipelined is not None:
-            self.spawn(self.await_response, as_coroutine(frame))
-            return
-        self._receiver.release_waiting()
-        self._state = IDLE
         self._on_end = None
         self._on_evict = None
-        self._kept_bytes = None
-        self.reply(frame, is_own_turn=is_own_turn)
+        if self._pipeline.byte_count:
+            self._drain(partial(self.complete, frame))
+        elif self.pause is not None:
+            self._reply_and_pause(frame, self.pause)
+        else:
+            self._receiver.release_waiting()
+            self._state = IDLE
+            self._kept_bytes = None
+            self.reply(frame, is_own_turn=is_own_turn)
+
+    def _reply_and_pause(
+        self, frame: ResponseFrame | None, pause: Callable[[Connection], Awaitable[None]]
+    ) -> None:
+        self.pause = None
+        self._state = PARKED
+        self.memory.release_request()
+        self._receiver.discard_waiting()
+        self.reply(frame)
+        self.spawn(self.await_response, pause(self))
 
     def reply(self, frame: ResponseFrame | None, *, is_own_turn: bool = False) -> None:
         """Send a response and proceed. A waiting request may call this before it ends; the connection stays muted.
@@ -664,5 +701,5 @@ class Connection:
 
 
 async def as_coroutine(frame: ResponseFrame | None) -> ResponseFrame | None:
-    """Make a ready response a waiting one, because only those can precede a pause or follow pipelined requests."""
+    """Make a ready response a waiting one, because only those can precede a pause."""
     return frame

@@ -1,7 +1,7 @@
 """The limits for a connection's *pipelined* requests: those whose responses are still owed when the next one starts.
 
 Only Produce requests are pipelined, and only they start while others are. Any other request waits until all responses
-have left, so it sees the effects of the earlier ones, as it does in Kafka.
+have left, so it sees the effects of the earlier ones, as it does in Kafka. `RequestState` in connection.py has the states.
 
 A pipelined request has given up its records and its buffer. What remains are its decoded fields, which take up to 30
 times their encoded size. That size is limited for a request and for the broker. At a limit, the next request simply
@@ -14,10 +14,6 @@ broker's limit, or about 8,000 small requests, and three get a quarter each.
 
 from __future__ import annotations
 
-from collections import deque
-
-import trio
-
 from pykbroker.base.machine.transport import Buffer
 from pykbroker.server.net.frame_receiver import HEAD_BYTES
 from pykbroker.server.net.memory_budget import ENCODED_PRODUCE_KEY, FREE_BYTES, MemoryBudget
@@ -27,46 +23,30 @@ MAX_BROKER_BYTES = 1024 * 1024
 MIN_REQUEST_BYTES = 64  # A smaller request counts as this much, because its objects take as much memory.
 
 
-class PipelinedRequests:
-    """Counts the pipelined requests of one connection. `sizes` has the encoded size of each, oldest first."""
+class PipelineAccount:
+    """What the pipelined requests of one connection are charged. `byte_count` is 0 only if there are none."""
 
-    __slots__ = ("_budget", "_emptied", "_total_bytes", "sizes")
+    __slots__ = ("_budget", "byte_count")
 
     def __init__(self, budget: MemoryBudget) -> None:
-        self.sizes: deque[int] = deque()
+        self.byte_count = 0
         self._budget = budget
-        self._total_bytes = 0
-        self._emptied: trio.Event | None = None
 
-    def try_add(self, size: int) -> bool:
-        """Count a request, and return True, unless it exceeds a limit."""
-        budget = self._budget
-        if size < MIN_REQUEST_BYTES:
-            size = MIN_REQUEST_BYTES
-        left_free = MAX_BROKER_BYTES - budget.pipelined_bytes - size
-        if size > FREE_BYTES or self._total_bytes + size > left_free:
-            return False
-        self.sizes.append(size)
-        self._total_bytes += size
-        budget.pipelined_bytes += size
-        return True
+    def try_charge(self, size: int) -> int:
+        """Charge a request of this encoded size, and return the charge. Return 0 if it exceeds a limit."""
+        charge = size if size > MIN_REQUEST_BYTES else MIN_REQUEST_BYTES
+        left_free = MAX_BROKER_BYTES - self._budget.pipelined_bytes - charge
+        if charge > FREE_BYTES or self.byte_count + charge > left_free:
+            return 0
+        self.byte_count += charge
+        self._budget.pipelined_bytes += charge
+        return charge
 
-    def keep_newest(self, count: int) -> None:
-        """Forget the oldest requests, so that `count` remain."""
-        while len(self.sizes) > count:
-            size = self.sizes.popleft()
-            self._total_bytes -= size
-            self._budget.pipelined_bytes -= size
-        if not count and self._emptied is not None:
-            self._emptied.set()
-            self._emptied = None
-
-    async def wait_until_empty(self) -> None:
-        if self.sizes:
-            self._emptied = self._emptied or trio.Event()
-            await self._emptied.wait()
+    def release(self, charge: int) -> None:
+        self.byte_count -= charge
+        self._budget.pipelined_bytes -= charge
 
 
-def may_start_behind_others(data: Buffer, at: int, size: int) -> bool:
+def may_start_while_pipelining(data: Buffer, at: int, size: int) -> bool:
     """Return whether the frame that begins in `data[at:size]` is a Produce request, or too short to tell yet."""
     return size - at < HEAD_BYTES or data[at + LENGTH_BYTES : at + HEAD_BYTES] == ENCODED_PRODUCE_KEY

@@ -345,7 +345,7 @@ def test_cached_fetch_waits_for_min_bytes_only_while_more_can_be_returned(monkey
         fast, slow = h.send_to_both(frame)
         await trio.testing.wait_all_tasks_blocked()
         assert (fast.response, slow.response) == (None, None)
-        assert fast.context.fetch_waiter is not None
+        assert fast.context.client.fetch_waiter is not None
         if reason == "end of a segment":
             partition.log.roll_segment(partition.log_end_offset, NOW_MS)
             fast, slow = h.send_to_both(frame)  # It finds the row from before the new segment.
@@ -458,7 +458,7 @@ def suspended_client(h: History) -> Client:
 def test_next_fetch_of_the_same_partitions_reuses_the_waiter() -> None:
     async def test(h: History) -> None:
         client = suspended_client(h)
-        waiter, request = client.context.fetch_waiter, request_of([1, 0], max_wait_ms=500)
+        waiter, request = client.context.client.fetch_waiter, request_of([1, 0], max_wait_ms=500)
         request.topics[0].partitions[1].fetch_offset = 1
         assert client.send(encode_request(16, request)) is None
         assert [*h.broker.partition("t", 1).waiters.fetches[0]] == [waiter]

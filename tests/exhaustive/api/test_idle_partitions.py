@@ -42,7 +42,7 @@ class Fetcher:
     def __init__(self, history, version, isolation=0, replica_id=-1):
         self.broker = history.broker
         self.client = DispatcherClient(history.dispatcher, history.nursery)
-        history.dispatcher._create_context(self.client).skips_idle_partitions = history.skips
+        history.dispatcher._create_context(self.client).client.skips_idle_partitions = history.skips
         self.version = version
         self.isolation = isolation
         self.replica_id = replica_id

@@ -18,6 +18,7 @@ from pykbroker.server.net import pipelining
 from pykbroker.server.net.connection import Connection
 from pykbroker.testing.simulated.disk import MemoryFile, failure
 from pykbroker.testing.simulated.world import MemoryWorld
+from tests.support.handlers.quota_requests import quota_entry
 from tests.support.seeds import SEED
 from tests.support.world.broker import create_broker
 from tests.support.world.client import batch_of, connect, consume, fetch, new_topic, send_batch, topic_data
@@ -399,6 +400,33 @@ def test_immediate_response_waits_for_the_earlier_ones():
         rows = [await stage.receive() for _ in range(4)]
         assert [row.error_code for row in rows] == [0, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, 0, 0]
         assert [row.base_offset for row in rows] == [0, -1, 1, 2]
+
+    run(scenario)
+
+
+def test_pipelined_requests_keep_their_versions():
+    async def scenario(stage):
+        versions = [9, 9, 9, 3, 3, 3, 9]
+        for version in versions:
+            data = [topic_data("t", batch_of(b"a"))]
+            await stage.client.send("Produce", version, acks=-1, timeout_ms=30_000, topic_data=data)
+        responses = [await stage.client.receive("Produce", version) for version in versions]
+        assert [each.responses[0].partition_responses[0].base_offset for each in responses] == [*range(7)]
+
+    run(scenario)
+
+
+def test_quota_counts_each_pipelined_request_and_throttles_only_the_one_that_exceeds_it():
+    async def scenario(stage):
+        entry = quota_entry({"client-id": "test"}, producer_byte_rate=1000.0)
+        await stage.client.request("AlterClientQuotas", entries=[entry])
+        await trio.sleep(10)
+        for value in (b"a", b"b", bytes(20_000), b"c"):
+            await stage.send(value)
+        responses = [await stage.client.receive("Produce", 9) for _ in range(3)]
+        assert [each.throttle_time_ms > 0 for each in responses] == [False, False, True]
+        assert stage.partition.log_end_offset == 3, "the fourth request waits for the throttle time"
+        assert (await stage.receive()).base_offset == 3
 
     run(scenario)
 
