@@ -76,10 +76,12 @@ class ClientState:
         rejected_by: Such a leader, if it has rejected a request since the last Metadata request.
         is_served_alone: The connection has used a partition of which this broker is the only ISR member.
         first_request_ms: The monotonic time of the connection's first request.
+        backlog_allowance_bytes: What it may still write above a backlog's bound (producing/backpressure.py).
         software: The name and version of the client software, from ApiVersions.
     """
 
     __slots__ = (
+        "backlog_allowance_bytes",
         "broker_list_cache",
         "fetch_waiter",
         "first_request_ms",
@@ -100,6 +102,7 @@ class ClientState:
         self.rejected_by: Partition | None = None
         self.is_served_alone = False
         self.first_request_ms = connection.last_active_ms
+        self.backlog_allowance_bytes = 0
         self.software = ("unknown", "unknown")
 
 

@@ -6,6 +6,8 @@
               alone, that takes a flush (server/partitions/partition.py)
     acks=0    send no response; if an append fails, close the connection so that the producer notices
 
+Whatever `acks` is, a request also waits for its flush if producers write faster than the disk (producing/backpressure.py).
+
 The handler verifies the transaction if there is one, checks and appends each batch, waits until it is
 durable, and responds. api/producing has these steps. One partition's error does not affect the others.
 Kafka's counterpart is KafkaApis.handleProduceRequest.
@@ -22,6 +24,7 @@ from pykbroker.api.eager import eager
 from pykbroker.api.producing.acks import DelayedProduce, delay_response
 from pykbroker.api.producing.append_loop import append_batches
 from pykbroker.api.producing.appender import Appender
+from pykbroker.api.producing.backpressure import respond_after_backlog
 from pykbroker.api.producing.responses import build_response
 from pykbroker.api.producing.verification import verify
 from pykbroker.errors import ApiError
@@ -33,6 +36,8 @@ async def handle(ctx: Context, request: ProduceRequest) -> ProduceResponse | Del
     verification = None if request.transactional_id is None else await verify(ctx, request)
     appender = Appender(ctx, request, verification)
     await append_batches(appender)
+    if appender.backlogged:
+        return await ctx.run_in_task(respond_after_backlog, appender)
     return delay_response(appender) if appender.pending else build_response(appender)
 
 

@@ -3,9 +3,10 @@
 1. verification.py verifies transactional batches with their coordinator.
 2. append_loop.py goes through the batches. appender.py checks and appends each one, with the rules of checks.py, and
    errors.py describes a rejection.
-3. acks.py waits until the batches are as durable as `acks` requires. During a flush, the connection's next Produce
+3. backpressure.py delays the request if the disk has too much to flush.
+4. acks.py waits until the batches are as durable as `acks` requires. During a flush, the connection's next Produce
    requests take the same steps (api/produce_pipeline.py).
-4. responses.py builds the response.
+5. responses.py builds the response.
 
 cached.py shortens these steps for the usual request with one partition.
 """

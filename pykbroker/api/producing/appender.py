@@ -54,7 +54,16 @@ class SlowBatch(NamedTuple):
 class Appender:
     """Append the batches of one Produce request and collect the results."""
 
-    __slots__ = ("ctx", "failures", "pending", "record_bytes", "request", "topics", "verification")
+    __slots__ = (
+        "backlogged",
+        "ctx",
+        "failures",
+        "pending",
+        "record_bytes",
+        "request",
+        "topics",
+        "verification",
+    )
 
     def __init__(
         self, ctx: Context, request: ProduceRequest, verification: Verification | None = None
@@ -64,6 +73,7 @@ class Appender:
         self.verification = verification
         self.topics: list[TopicProduceResponse] = []
         self.pending: list[PendingAck] = []
+        self.backlogged: list[tuple[Partition, int]] = []  # with the end offsets; see backpressure.py
         self.failures: list[tuple[str, PartitionProduceResponse]] = []  # with the topic name from the request
         self.record_bytes = 0  # removed from the request by `append_batches`
 
@@ -162,10 +172,17 @@ class Appender:
             return self.reject_batch(topic, partition, records, header, error)
         if len(partition.isr) == 1:  # See stranded_clients.py.
             self.ctx.client.is_served_alone = True
-        base_offset, last_offset, append_time_ms, log_start_offset, _, _ = appended
+        base_offset, last_offset, append_time_ms, log_start_offset, _, size = appended
         row = new_partition_response(partition.index, 0, base_offset, append_time_ms, log_start_offset)
         if partition.high_watermark <= last_offset and (acks == ACKS_ALL or partition.delays_acks()):
             self.pending.append(PendingAck(partition, last_offset + 1, partition.log.truncations, row))
+
+        backlog = partition.backlog.directory
+        if backlog.byte_count > backlog.bound_bytes and partition.needs_flush:
+            client = self.ctx.client
+            client.backlog_allowance_bytes -= size
+            if client.backlog_allowance_bytes < 0:
+                self.backlogged.append((partition, last_offset + 1))
         return row
 
     def reject_batch(

@@ -13,6 +13,7 @@ from pykbroker.api.bound_apis import LARGE_REQUEST_BYTES, BoundApi, Cache, Cache
 from pykbroker.api.context import Context
 from pykbroker.api.producing.acks import delay_response
 from pykbroker.api.producing.appender import Appender, SlowBatch
+from pykbroker.api.producing.backpressure import respond_after_backlog
 from pykbroker.api.producing.responses import build_response
 from pykbroker.api.recovering_logs import is_unopened
 from pykbroker.log.batches.validate import header_of
@@ -80,16 +81,16 @@ class CachedProduces(Cache):
             return None
         if bound.cache_observers:
             bound.on_cached(ctx, body)
-        if not (appender.pending or appender.failures):
+        if not (appender.pending or appender.failures or appender.backlogged):
             return Encoded(
                 [b"".join([template.response_head, *self._build_row(row), template.response_tail])]
             )
         template.appender = Appender(ctx, appender.request)
         appender.add_topic(topic, [row])
-        if appender.pending:
-            appender.record_bytes = len(data.records)
-            return delay_response(appender)
-        return build_response(appender)
+        appender.record_bytes = len(data.records or b"")
+        if appender.backlogged:
+            return respond_after_backlog(appender)
+        return delay_response(appender) if appender.pending else build_response(appender)
 
     def _miss(self, ctx: Context, body: bytes) -> None:
         """Now and then, make a request the template for the next ones. The handler gets this one."""

@@ -41,8 +41,8 @@ nothing, because broker 3 is still at 100. Now one of three things happens:
   is truncated to 100.
 
 `Partition` declares all state of a replica, and only its methods assign its fields. Its parts are `PartitionWaiters`,
-`FlushStatus` and `DiskFaults`. The functions in follower_tracking.py, offset_lookups.py, record_deletion.py and
-replication/truncation.py operate on it.
+`FlushStatus`, `PartitionBacklog` and `DiskFaults`. The functions in follower_tracking.py, offset_lookups.py,
+record_deletion.py and replication/truncation.py operate on it.
 
 Kafka counterparts: Partition, DelayedProduce.
 """
@@ -108,7 +108,7 @@ class Partition:
         "_yielding", "_acknowledged_end",
         "settings", "flush_messages", "_flush_threshold", "is_leader_throttled", "is_follower_throttled",
         "min_isr", "is_under_min_isr", "_logged_isr",
-        "waiters", "faults", "flush_status", "broker_id", "clock", "_threads", "options", "_rejected_batches",
+        "waiters", "faults", "flush_status", "backlog", "broker_id", "clock", "_threads", "options", "_rejected_batches",
     )  # fmt: skip
 
     def __init__(
@@ -163,6 +163,7 @@ class Partition:
         self.waiters = PartitionWaiters()
         self.faults = DiskFaults(topic, index)
         self.flush_status = FlushStatus(clock.monotonic_ms())
+        self.backlog = options.backlogs.create_for_log(log.path)
         self.broker_id = broker_id
         self.clock = clock
         self._threads = threads
@@ -199,6 +200,8 @@ class Partition:
         self.log.invalidate_reads()
         log.version = self.log.version
         self.log = log
+        self.backlog.clear()
+        self.backlog = self.options.backlogs.create_for_log(log.path)
         if self.is_leader:
             self._assign_epoch()
         self.on_flush_ended()  # The new log may be flushed further, or not as far.
@@ -365,6 +368,8 @@ class Partition:
     def _set_role(self, role: Role) -> None:
         self.role = role
         self.is_leader = role is Role.LEADER
+        if not self.is_leader:
+            self.backlog.clear()
         self._uncommitted_bytes = UNKNOWN_BYTES
         self.log.invalidate_reads()
 
@@ -598,6 +603,7 @@ class Partition:
             self._flush_threshold = 1
         else:
             self._flush_threshold = self.flush_messages
+        self.backlog.update(self.log.flushed_offset, self.needs_flush)
         self._request_due_flush()
 
     def prepare_to_remain_alone(self, leader_epoch: int) -> bool:
@@ -637,6 +643,7 @@ class Partition:
         await self.options.flusher.flush(self)
 
     def on_flush_ended(self) -> None:
+        self.backlog.update(self.log.flushed_offset, self.flush_status.error is None and self.needs_flush)
         if self.advance_high_watermark():
             self.wake_committed()
         else:
@@ -717,6 +724,7 @@ class Partition:
         threshold = self._flush_threshold
         needs_flush = threshold and log_end_offset - self.log.flush_state.flushed_offset >= threshold
         if needs_flush:
+            self.backlog.add(log_end_offset, byte_count)
             self.options.flusher.request(self)
 
         # With followers, only they may read the new records yet.

@@ -56,6 +56,7 @@ from pykbroker.log.recovery.loader import RecoveryNeeded
 from pykbroker.server.partitions.checkpointer import Checkpointer
 from pykbroker.server.partitions.cold_reads import ColdDataLoader
 from pykbroker.server.partitions.damaged_replicas import DamagedReplicas
+from pykbroker.server.partitions.flush_backlog import FlushBacklogs
 from pykbroker.server.partitions.log_flusher import LogFlusher
 from pykbroker.server.partitions.offset_lookups import TimestampSearcher
 from pykbroker.server.partitions.partition import Partition
@@ -138,6 +139,7 @@ class ReplicaManager:
             session_may_have_expired=session_may_have_expired,
             follower_timeout_ms=FOLLOWER_TIMEOUT_MARGIN_MS + 2 * config.integer("replica.fetch.wait.max.ms"),
             flusher=self.flusher,
+            backlogs=FlushBacklogs(clock),
             check_isr=lambda topic, index: self.check_isr(self._topics[topic][index]),
             damaged=self.damaged,
             cold_data=ColdDataLoader(config.integer("zookeeper.session.timeout.ms")),
