@@ -3,7 +3,8 @@
 "pykbroker" and "kafka" are configured as in production, with an authorizer, metrics and default quotas. "bare" has none.
 A name that is an absolute path is the executable of another pykbroker installation, which is configured like "pykbroker".
 
-No broker flushes unless it is *durable*. This checkout then has its defaults, and the others flush every record.
+No broker flushes unless it is *durable*. pykbroker then has its defaults, and Kafka flushes every record.
+"unflushed" is "pykbroker" without a flush, even among durable brokers.
 """
 
 from __future__ import annotations
@@ -93,9 +94,9 @@ def find_executable(name: str) -> str:
 
 
 def flush_settings(name: str, is_durable: bool) -> dict[str, str]:
-    if not is_durable:
+    if not is_durable or name == "unflushed":
         return {FLUSH_SETTING: str(NEVER)}
-    return {FLUSH_SETTING: "1"} if name == "kafka" or os.path.isabs(name) else {}
+    return {FLUSH_SETTING: "1"} if name == "kafka" else {}
 
 
 def make(
@@ -108,7 +109,7 @@ def make(
     """Create a broker without starting it. `fast` enables the JVM's full JIT, and `protocols` adds listeners."""
     settings = flush_settings(name, is_durable) | (settings or {})
     production = AUTHORIZER | {"pykbroker.metrics.listen": f"127.0.0.1:{free_port()}"}
-    if name == "pykbroker":
+    if name in ("pykbroker", "unflushed"):
         return PykbrokerProcess(settings=production | settings, protocols=protocols)
     if os.path.isabs(name):
         return Installed(name, production | settings, protocols)
@@ -132,7 +133,7 @@ def set_quota(bootstrap: str, key: str, is_on: bool = True) -> None:
 def start_target(name: str, with_tls: bool = False, is_durable: bool = False) -> Target:
     process = make(name, protocols=("SSL",) if with_tls else (), is_durable=is_durable)
     process.start()
-    if name in ("pykbroker", "kafka") or os.path.isabs(name):
+    if name in ("pykbroker", "unflushed", "kafka") or os.path.isabs(name):
         for key in QUOTAS:
             set_quota(process.bootstrap, key)
     if with_tls:

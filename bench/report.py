@@ -60,6 +60,21 @@ README_ROWS = {
     ("start", "ms"),
     ("start", "mb"),
 }
+SERVICE_SHAPES = {
+    "service": "12 partitions, 2,000 records/s",
+    "keyed": "100 partitions, 2,000 records/s",
+    "sparse": "1,000 partitions, 2,000 records/s",
+    "wide": "100 partitions, 20,000 records/s",
+}
+SERVICE_ROWS = [
+    row
+    for name, shape in SERVICE_SHAPES.items()
+    for row in (
+        Row(name, "p50", f"{shape}: until it is consumed, median ms", False),
+        Row(name, "disk_writes", f"{shape}: disk writes/s", False),
+        Row(name, "disk_bytes", f"{shape}: bytes written per byte of records", False),
+    )
+]
 REPLICA_ROWS = [
     Row("1 KiB", "rate", "produce 1 KiB, records/s", True),
     Row("1 KiB", "cpu_us", "produce 1 KiB, CPU time per record, us", False),
@@ -93,6 +108,15 @@ def durable_table(is_trial: bool) -> str:
         ["pykbroker", "kafka"], set(run.KINDS), 0.001 if is_trial else 1.0, rounds, rounds
     )
     return render_medians(results, run.DURABLE_ROWS, COMPARED, with_ratio=True)
+
+
+def services_table(is_trial: bool) -> str:
+    rounds = 1 if is_trial else 3
+    scale = 0.01 if is_trial else 1.0
+    results = run.measure_services(
+        ["pykbroker", "kafka", "unflushed"], "own", scale, rounds, rounds, SERVICE_ROWS
+    )
+    return render_medians(results, SERVICE_ROWS, [*COMPARED, "pykbroker without a flush"])
 
 
 def replicas_table(is_trial: bool) -> str:
@@ -162,6 +186,7 @@ def testing_table(is_trial: bool) -> str:
 
 TABLES = {
     "durable": durable_table,
+    "services": services_table,
     "broker": broker_table,
     "replicas": replicas_table,
     "failover": failover_table,

@@ -6,6 +6,7 @@
     python bench/run.py --scale 0.1 --reps 1         a quick run
     python bench/run.py --only produce,start         selected measurements
     python bench/run.py --kafka --only durable       only the second table, in which the brokers flush
+    python bench/run.py --only services --disk hdd   only the third table, on a slow disk; needs root
 
 bench/README.md describes the method.
 """
@@ -26,6 +27,7 @@ import procfs
 import python_build
 import start
 from clients import Figures, one_message, produce_and_consume, transactions
+from disks import SLOW_DISKS, temporary_files_on
 from fairness import in_order_of_round
 from idle_consumer import PARTITION_COUNTS, end_to_end, one_active_partition
 from peers import Target
@@ -37,7 +39,17 @@ from throughput import throughput
 from pykbroker_conformance.harness.fetched import Unavailable
 from wire.records.parsing import IS_COMPILED
 
-KINDS = ("throughput", "produce", "latency", "transactions", "small", "services", "idle", "start", "durable")
+UNFLUSHED_KINDS = (
+    "throughput",
+    "produce",
+    "latency",
+    "transactions",
+    "small",
+    "service-cpu",
+    "idle",
+    "start",
+)
+KINDS = (*UNFLUSHED_KINDS, "durable", "services")
 SIZES = (("100 B", 3_000_000, 100), ("1 KiB", 800_000, 1024))
 FRANZ_GO_SIZES = (("100 B, franz-go", 6_000_000, 100), ("1 KiB, franz-go", 800_000, 1024))
 WARM_UP_ROUNDS = 2  # For the JIT, the page cache and lazy imports.
@@ -103,6 +115,17 @@ DURABLE_ROWS = [
     Row("transactions of 750", "rate", "transactions of 750 records, records/s", True),
 ]
 DURABLE_SCALE = 0.25  # Every write takes a flush, and one of Kafka's connections gets no more.
+SERVICE_ROWS = [
+    row
+    for name in WORKLOADS
+    for row in (
+        Row(name, "p50", f"{name} workload: until consumed, median ms", False, 1),
+        Row(name, "p99", f"{name} workload: until consumed, p99 ms", False, 1),
+        Row(name, "disk_writes", f"{name} workload: disk writes/s", False),
+        Row(name, "disk_bytes", f"{name} workload: bytes written per byte of records", False, 1),
+        Row(name, "cpu_us", f"{name} workload: broker CPU us per record", False, 1),
+    )
+]
 
 
 def measures(
@@ -153,9 +176,14 @@ def measures(
                 selected.append((title, partial(single, title, partial(request, count=count, run=how))))
         work = partial(connects, count=max(100, int(500 * scale)))
         selected.append(("connects", partial(single, "connects", work)))
-    if "services" in kinds:
+    if "service-cpu" in kinds or "services" in kinds:
         for name, workload in WORKLOADS.items():
-            work = partial(run_workload, workload=workload, duration_s=DURATION_S * scale)
+            work = partial(
+                run_workload,
+                workload=workload,
+                duration_s=DURATION_S * scale,
+                wait_until_idle=wait_until_idle,
+            )
             selected.append((name, partial(single, name, work)))
     if "idle" in kinds:
         for partitions in PARTITION_COUNTS:
@@ -205,7 +233,20 @@ def measure_all(
 
 
 def measure_durable(names: list[str], kinds: set[str], scale: float, reps: int, most_reps: int) -> Results:
-    """Measure DURABLE_ROWS on brokers that flush each record before they acknowledge it."""
+    return measure_flushing(names, kinds, scale * DURABLE_SCALE, reps, most_reps, DURABLE_ROWS)
+
+
+def measure_services(
+    names: list[str], disk: str, scale: float, reps: int, most_reps: int, rows: list[Row]
+) -> Results:
+    with temporary_files_on(disk):
+        return measure_flushing(names, {"services"}, scale, reps, most_reps, rows)
+
+
+def measure_flushing(
+    names: list[str], kinds: set[str], scale: float, reps: int, most_reps: int, rows: list[Row]
+) -> Results:
+    """Measure `rows` on brokers that flush each record before they acknowledge it."""
     results = Results(names)
     with ExitStack() as stack:
         targets = []
@@ -213,7 +254,7 @@ def measure_durable(names: list[str], kinds: set[str], scale: float, reps: int, 
             target = peers.start_target(name, is_durable=True)
             stack.callback(target.process.close)
             targets.append(target)
-        measure_all(targets, results, kinds, scale * DURABLE_SCALE, reps, most_reps, DURABLE_ROWS)
+        measure_all(targets, results, kinds, scale, reps, most_reps, rows)
     return results
 
 
@@ -253,6 +294,19 @@ def parse(argv: list[str] | None = None) -> argparse.Namespace:
     parser.add_argument("--reps", type=int, default=3, help="minimum number of rounds (default 3)")
     parser.add_argument("--most-reps", type=int, default=24, help="maximum number of rounds (default 24)")
     parser.add_argument("--only", default=",".join(KINDS), help=f"any of {','.join(KINDS)}")
+    parser.add_argument(
+        "--workloads",
+        nargs="+",
+        choices=WORKLOADS,
+        default=WORKLOADS,
+        help="those of `services` (default all)",
+    )
+    parser.add_argument(
+        "--disk",
+        choices=["own", *SLOW_DISKS],
+        default="own",
+        help="the disk of `services`; a slow one needs root",
+    )
     parser.add_argument("--tls", action="store_true", help="use TLS; runs only produce and latency")
     parser.add_argument("--json", metavar="FILE", help="save the figures of every round")
     arguments = parser.parse_args(argv)
@@ -286,9 +340,11 @@ def main() -> int:
         print("Skipping the throughput with franz-go, because Go is not installed.", file=sys.stderr)
         measurable.remove("throughput")
     kinds = set(arguments.only.split(",")) & measurable
+    unflushed_kinds = kinds.intersection(UNFLUSHED_KINDS)
     names = chosen_brokers(arguments)
     durable_names = [name for name in names if name in ("pykbroker", "kafka", arguments.baseline)]
     durable = Results(durable_names)
+    services = Results([])
     targets: list[Target] = []
     busy_before, all_before = procfs.machine_busy_s()
     try:
@@ -305,10 +361,24 @@ def main() -> int:
             durable = measure_durable(
                 durable_names, measurable, arguments.scale, arguments.reps, arguments.most_reps
             )
-        if kinds - {"start", "durable"}:
+        if "services" in kinds and durable_names:
+            services = measure_services(
+                [*durable_names, "unflushed"] if "pykbroker" in names else durable_names,
+                arguments.disk,
+                arguments.scale,
+                arguments.reps,
+                arguments.most_reps,
+                [row for row in SERVICE_ROWS if row.measure in arguments.workloads],
+            )
+        if unflushed_kinds - {"start"}:
             targets += [peers.start_target(name, arguments.tls) for name in names]
             measure_all(
-                targets + external, results, kinds, arguments.scale, arguments.reps, arguments.most_reps
+                targets + external,
+                results,
+                unflushed_kinds,
+                arguments.scale,
+                arguments.reps,
+                arguments.most_reps,
             )
     except (Unavailable, ValueError) as error:
         print(error, file=sys.stderr)
@@ -319,12 +389,15 @@ def main() -> int:
                 target.process.close()
     busy_after, all_after = procfs.machine_busy_s()
     busy = (busy_after - busy_before) / (all_after - all_before)
-    if kinds - {"durable"}:
+    if unflushed_kinds:
         print(f"No broker flushes:\n\n{render(results, ROWS)}")
     if arguments.baseline:
         print_cpu_ratio(results, arguments.baseline)
     if durable.figures or durable.errors:
         print(f"\nEvery broker flushes, which is pykbroker's default:\n\n{render(durable, DURABLE_ROWS)}")
+    if services.figures or services.errors:
+        print(f"\nServices with default settings, on the disk `{arguments.disk}`:\n")
+        print(render(services, SERVICE_ROWS))
     print(f"\n{python_build.describe()}")
     print(f"pykbroker is {'compiled' if IS_COMPILED else 'plain Python'}, as `pykbroker version` reports.")
     print(f"Scale {arguments.scale}; the machine was {busy:.0%} busy, including this run. ", end="")
@@ -332,8 +405,9 @@ def main() -> int:
     if arguments.json:
         with open(arguments.json, "w") as file:
             figures = results.figures | {("durable", *key): value for key, value in durable.figures.items()}
+            figures |= {("services", *key): value for key, value in services.figures.items()}
             json.dump({" / ".join(key): value for key, value in figures.items()}, file, indent=1)
-    return 1 if results.errors or durable.errors else 0
+    return 1 if results.errors or durable.errors or services.errors else 0
 
 
 if __name__ == "__main__":

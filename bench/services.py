@@ -1,26 +1,36 @@
 """Workloads shaped like production services: many partitions, idempotent producers, compression and consumer groups.
 
-Records are produced at a fixed rate, so batches are as small as a real service's, and the result is the broker's CPU time.
+Records are produced at a fixed rate, so batches are as small as a real service's. The results are the delay until a record
+is consumed, the writes of the broker's disk, and the broker's CPU time.
 """
 
 from __future__ import annotations
 
 import json
 import random
+import struct
 import time
 import uuid
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing
 from dataclasses import dataclass, field
+from statistics import mean
 
 from clients import TIMEOUT_S, Figures, client_config, fresh_topic
 from confluent_kafka import Consumer, Producer
+from disks import disk_writes
 from peers import Target
 from procfs import CpuMeter
 
-DURATION_S = 5.0
+DURATION_S = 6.0
+WARM_UP_SHARE = 1 / 3  # The first records create files, so the delay and the disk's writes omit them.
 DISTINCT_VALUES, DISTINCT_KEYS = 1000, 100_003
 MAX_BURST = 2000  # The most records that a late producer sends without a pause.
+SENT_AT = struct.Struct("d")  # The first bytes of each value are the monotonic time at which it was produced.
+# `consume` returns only a full batch before its timeout, so a longer one would add to the measured delay.
+TIMED_POLL_S = 0.002
+POLL_S = 0.1
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,6 +46,8 @@ class Workload:
 
 WORKLOADS = {
     "service": Workload(12, 4, 2_000, 2),
+    "keyed": Workload(100, 4, 2_000, 1),
+    "sparse": Workload(1000, 4, 2_000, 1),
     "wide": Workload(100, 4, 20_000, 2),
     "lz4": Workload(32, 2, 40_000, 1, {"compression.type": "lz4", "linger.ms": 50}),
     "zstd": Workload(32, 2, 40_000, 1, {"compression.type": "zstd", "linger.ms": 50}),
@@ -43,9 +55,36 @@ WORKLOADS = {
 }
 
 
-def run_workload(target: Target, workload: Workload, duration_s: float) -> Figures:
-    """Run a workload on a fresh topic. Return CPU us per produced record, which includes its delivery to every group."""
+class DiskMeter:
+    """Measures the writes of a broker's disk, from its creation on."""
+
+    def __init__(self, target: Target) -> None:
+        self._path = None if target.process is None else target.process.work_dir
+        self._before = None if self._path is None else disk_writes(self._path)
+        self._begin = time.monotonic()
+
+    def figures(self, record_bytes: float) -> Figures:
+        """Return the requests per second, and the bytes per byte of records. Both are None if the disk is unknown."""
+        after = None if self._path is None else disk_writes(self._path)
+        if after is None or self._before is None:
+            return {"disk_writes": None, "disk_bytes": None}
+        return {
+            "disk_writes": (after.requests - self._before.requests) / (time.monotonic() - self._begin),
+            "disk_bytes": (after.byte_count - self._before.byte_count) / record_bytes,
+        }
+
+
+def run_workload(
+    target: Target, workload: Workload, duration_s: float, wait_until_idle: Callable[[], None] = lambda: None
+) -> Figures:
+    """Run a workload on a fresh topic.
+
+    Returns:
+        The first group's delay in ms, the figures of `DiskMeter`, and the CPU us per produced record, which includes
+        its delivery to every group.
+    """
     count = max(1, int(workload.records_per_s * duration_s))
+    warm_up_count = int(count * WARM_UP_SHARE)
     values = json_events(DISTINCT_VALUES)
     with fresh_topic(target, workload.partitions) as topic, ExitStack() as stack:
         consumers = [
@@ -53,23 +92,43 @@ def run_workload(target: Target, workload: Workload, duration_s: float) -> Figur
             for number in range(workload.groups)
         ]
         wait_for_assignments(consumers)
+
         failures: list[object] = []
         config = client_config(target) | workload.producer_config
         config |= {"enable.idempotence": True, "delivery.report.only.error": True}
         config["on_delivery"] = lambda error, _: failures.append(error)
+        config["queue.buffering.max.messages"] = (
+            0  # A broker that falls behind shows as a delay, not as an error.
+        )
         producers = [Producer(config) for _ in range(workload.producers)]
         for producer in producers:
             producer.list_topics(topic, timeout=30)
         time.sleep(1)  # librdkafka requests a producer ID after half a second.
+        wait_until_idle()
+
         with ThreadPoolExecutor(workload.groups) as threads:
-            meter = CpuMeter(*target.pids)
-            readers = [threads.submit(count_records, consumer, count) for consumer in consumers]
-            produce_at_rate(producers, topic, values, count, workload.records_per_s)
+            cpu = CpuMeter(*target.pids)
+            timed_reader = threads.submit(time_records, consumers[0], count)
+            readers = [threads.submit(count_records, consumer, count) for consumer in consumers[1:]]
+
+            produce_at_rate(producers, topic, values, range(warm_up_count), workload.records_per_s)
+            measured_from = time.monotonic()
+            disk = DiskMeter(target)
+            produce_at_rate(producers, topic, values, range(warm_up_count, count), workload.records_per_s)
+            left = sum(producer.flush(TIMEOUT_S) for producer in producers)
+            figures = disk.figures((count - warm_up_count) * mean(map(len, values)))
+            assert not left, f"{left} of {count} not acknowledged"
             assert not failures, f"{len(failures)} of {count} failed: {failures[0]}"
-            received = [reader.result() for reader in readers]
-            cpu_us = meter.us_per(count)
+
+            times = timed_reader.result()
+            received = [len(times), *(reader.result() for reader in readers)]
+            figures["cpu_us"] = cpu.us_per(count)
     assert received == [count] * workload.groups, f"the groups consumed {received} of {count} records"
-    return {"cpu_us": cpu_us}
+
+    delays_ms = sorted((consumed - sent) * 1000 for sent, consumed in times if sent >= measured_from)
+    figures["p50"] = delays_ms[len(delays_ms) // 2]
+    figures["p99"] = delays_ms[len(delays_ms) * 99 // 100]
+    return figures
 
 
 def json_events(count: int) -> list[bytes]:
@@ -105,24 +164,40 @@ def wait_for_assignments(consumers: list[Consumer]) -> None:
 
 
 def produce_at_rate(
-    producers: list[Producer], topic: str, values: list[bytes], count: int, records_per_s: int
+    producers: list[Producer], topic: str, values: list[bytes], numbers: range, records_per_s: int
 ) -> None:
-    """Produce `count` keyed records, alternating between the producers, and wait for their acknowledgments."""
-    begin, sent = time.monotonic(), 0
-    while sent < count:
-        due = min(count, int((time.monotonic() - begin) * records_per_s), sent + MAX_BURST)
-        for number in range(sent, due):
+    """Produce a keyed record for each number, alternating between the producers."""
+    begin = time.monotonic()
+    sent = 0
+    while sent < len(numbers):
+        now = time.monotonic()
+        sent_at = SENT_AT.pack(now)
+        due = min(len(numbers), int((now - begin) * records_per_s), sent + MAX_BURST)
+        for number in numbers[sent:due]:
             key = str(number * 7919 % DISTINCT_KEYS)
-            producers[number % len(producers)].produce(topic, values[number % len(values)], key)
+            value = sent_at + values[number % len(values)][SENT_AT.size :]
+            producers[number % len(producers)].produce(topic, value, key)
         sent = due
         time.sleep(0.001)
-    left = sum(producer.flush(TIMEOUT_S) for producer in producers)
-    assert not left, f"{left} of {count} not acknowledged"
 
 
 def count_records(consumer: Consumer, count: int) -> int:
     """Consume until `count` records have arrived or TIMEOUT_S has passed. Return their number."""
     received, deadline = 0, time.monotonic() + TIMEOUT_S
     while received < count and time.monotonic() < deadline:
-        received += sum(message.error() is None for message in consumer.consume(5000, 0.1))
+        received += sum(message.error() is None for message in consumer.consume(5000, POLL_S))
     return received
+
+
+def time_records(consumer: Consumer, count: int) -> list[tuple[float, float]]:
+    """Like `count_records`, but return the times at which each record was produced and consumed."""
+    times: list[tuple[float, float]] = []
+    deadline = time.monotonic() + TIMEOUT_S
+    while len(times) < count and time.monotonic() < deadline:
+        messages = consumer.consume(5000, TIMED_POLL_S)
+        now = time.monotonic()
+        for message in messages:
+            if message.error() is None:
+                (sent_at,) = SENT_AT.unpack_from(message.value())
+                times.append((sent_at, now))
+    return times

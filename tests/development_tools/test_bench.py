@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 import subprocess
 import sys
@@ -26,17 +27,20 @@ def test_every_script_can_be_imported() -> None:
 def test_service_workload_delivers_every_record_to_every_group() -> None:
     """`run_workload` fails unless all records arrive."""
     program = """
-import peers, services
+import json, peers, services
 broker = peers.PykbrokerProcess(settings={"group.initial.rebalance.delay.ms": "0"})
 try:
     broker.start()
     target = peers.Target("pykbroker", broker.bootstrap, broker, (broker.pid,))
-    print(services.run_workload(target, services.WORKLOADS["service"], 0.05)["cpu_us"])
+    print(json.dumps(services.run_workload(target, services.WORKLOADS["service"], 0.05)))
 finally:
     broker.close()
 """
     output = subprocess.check_output([sys.executable, "-c", program], cwd=BENCH, text=True, timeout=300)
-    assert float(output) > 0
+    figures = json.loads(output)
+    assert figures["cpu_us"] > 0
+    assert 0 < figures["p50"] <= figures["p99"]
+    assert {"disk_writes", "disk_bytes"} <= figures.keys()
 
 
 @pytest.mark.parametrize(
