@@ -23,7 +23,8 @@ from pykbroker.base.machine.dropped_writes import OUT_OF_SPACE
 from pykbroker.base.program_log import get_logger
 from pykbroker.log.checkpoints import PARTITION_METADATA
 from pykbroker.log.recovery.loaded_log import LoadedLog
-from pykbroker.log.segments.segment import CorruptSegmentError, LogSegment
+from pykbroker.log.segments.batch_scan import header_at
+from pykbroker.log.segments.segment import LogSegment
 from pykbroker.log.state.epochs import EPOCH_FILE
 
 logger = get_logger("pykbroker.log.recovery")  # Operators set its level by this name.
@@ -33,11 +34,13 @@ def rewrite_unflushed_batches(
     loaded: LoadedLog, segment: LogSegment, position: int, pace: Callable[[int], None]
 ) -> None:
     """Rewrite the batches of `segment` from the recovery point on. The one at `position` is not after that point."""
-    with suppress(CorruptSegmentError):  # Whatever follows the damage is rewritten.
-        for batch in segment.scan_headers(position):
-            if batch.last_offset >= loaded.recovery_point:
-                break
-            position = batch.position + batch.size
+    has_flushed_batches = segment.base_offset < loaded.recovery_point
+    while has_flushed_batches and position < segment.size:
+        header = header_at(segment.handle.open(), position, segment.size)
+        # Whatever follows a damaged header is rewritten.
+        if header is None or header.last_offset >= loaded.recovery_point:
+            break
+        position += header.size
     if position < segment.size:
         _rewrite(loaded, segment.handle.path, position, lambda: pace(0))
 

@@ -233,7 +233,17 @@ def test_recovery_reads_little_more_than_the_unflushed_batches(seed, monkeypatch
         read.append(len(data) * (file._inode in segments))
         return data
 
+    rewritten = []
+    rewrite = MemoryFile.rewrite
+
+    def counted_separately(file, *arguments):
+        start = len(read)
+        rewrite(file, *arguments)
+        rewritten.extend(read[start:])
+        del read[start:]
+
     monkeypatch.setattr(MemoryFile, "pread", counted)
+    monkeypatch.setattr(MemoryFile, "rewrite", counted_separately)
     # This constant amount is larger than the whole log.
     monkeypatch.setattr("pykbroker.log.segments.segment.TIME_CHECK_BYTES", 100)
     history.open()
@@ -241,6 +251,8 @@ def test_recovery_reads_little_more_than_the_unflushed_batches(seed, monkeypatch
     # After a compaction gap, recovery reads the next header twice.
     gaps = sum(first.header.next_offset < second.header.base_offset for first, second in pairwise(unflushed))
     assert sum(read) <= sum(len(each.data) for each in unflushed) + gaps * HEADER_SIZE + SLACK_BYTES
+    # Rewriting reads each unflushed batch once more, and no flushed one.
+    assert sum(rewritten) <= sum(len(each.data) for each in unflushed)
 
 
 @pytest.mark.slower(keep=80)
