@@ -35,7 +35,7 @@ CHUNK_BYTES = 16 * 1024  # Smaller appends are counted together, so that the cou
 
 
 class DirectoryBacklog:
-    """The backlog of one log directory, and its bound."""
+    """The backlog of one log directory, and its bound. Only its `PartitionBacklog`s change it."""
 
     __slots__ = ("_busy_ms", "_flushed_bytes", "_measured_until_ms", "_now_ms", "bound_bytes", "byte_count")
 
@@ -48,10 +48,9 @@ class DirectoryBacklog:
         self._busy_ms = 0
         self._measured_until_ms = 0
 
-    def add(self, byte_count: int) -> None:
-        if not self.byte_count:
-            self._measured_until_ms = self._now_ms()
-        self.byte_count += byte_count
+    def end_idle_time(self) -> None:
+        """Continue to measure the disk's rate, because the empty backlog is about to grow."""
+        self._measured_until_ms = self._now_ms()
 
     def remove_flushed(self, byte_count: int) -> None:
         """Stop counting bytes that have reached the disk, and adapt the bound to the time that they took."""
@@ -68,9 +67,6 @@ class DirectoryBacklog:
         # A few quick flushes may only have filled the disk's cache, so the bound never exceeds what was really flushed.
         measured_bytes = self._flushed_bytes * BOUND_MS / max(self._busy_ms, BOUND_MS)
         self.bound_bytes = max(measured_bytes, MIN_BOUND_BYTES)
-
-    def remove_unflushed(self, byte_count: int) -> None:
-        self.byte_count -= byte_count
 
 
 class FlushBacklogs:
@@ -110,7 +106,11 @@ class PartitionBacklog:
             self._last_bytes = 0
         self._last_end_offset = end_offset
         self._last_bytes += byte_count
-        self.directory.add(byte_count)
+
+        directory = self.directory
+        if not directory.byte_count:
+            directory.end_idle_time()
+        directory.byte_count += byte_count
 
     def update(self, flushed_offset: int, expects_flush: bool) -> None:
         """Stop counting the bytes before `flushed_offset`, and the others too unless a flush is going to cover them."""
@@ -133,6 +133,6 @@ class PartitionBacklog:
 
     def clear(self) -> None:
         """Stop counting all bytes, although they may not be flushed."""
-        self.directory.remove_unflushed(self._last_bytes + sum(size for _, size in self._chunks))
+        self.directory.byte_count -= self._last_bytes + sum(size for _, size in self._chunks)
         self._chunks.clear()
         self._last_bytes = 0

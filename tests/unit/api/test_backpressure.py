@@ -171,7 +171,7 @@ def test_records_that_need_no_flush_are_not_counted():
 def test_light_producer_keeps_up_beside_a_load(acks):
     async def scenario(stage):
         stage.latency_s = 1
-        stage.partition.backlog.directory.add(100 * MB)  # A load keeps the backlog above its bound.
+        stage.partition.backlog.directory.byte_count += 100 * MB  # A load keeps the backlog above its bound.
         for _ in range(300):
             await send(stage.client, "other", batch_of(b"a"), acks)
         with trio.fail_after(3.5):
