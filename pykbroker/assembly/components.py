@@ -192,7 +192,11 @@ class BrokerComponents(ABC):
     def _open_log_dirs(self, on_failure: ExitStack) -> None:
         is_shared = bool(self.config.text("zookeeper.connect"))
         self.log_dirs = LogManager.open(
-            self.world.files, self.paths.log_dirs, max_open_files(), tolerate_failed=is_shared
+            self.world.files,
+            self.paths.log_dirs,
+            max_open_files(),
+            tolerate_failed=is_shared,
+            for_each=self.world.threads.for_each,
         )
         on_failure.callback(self.log_dirs.abandon)
         cordoned.check_cordoned(self.config, self.paths.log_dirs)

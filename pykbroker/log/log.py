@@ -34,6 +34,7 @@ Invariants:
 5. `segments` is not empty. `log_start_offset` and `recovery_point` are at most `log_end_offset`.
 6. The end offset and the producer state change only after the write. So a failed append, as on a full disk, leaves the
    log open and as it was, and the producer can retry.
+7. The journal may hold recent appends (log/journal). So any other change of a segment first limits the log's link to it.
 
 Example: a follower's segments begin at 0, 100 and 200, its log ends at 250, and a thread is flushing it. The leader's log
 diverges at 150, so the follower calls `truncate_to(150)`. That marks the directory as having an unflushed truncation,
@@ -51,7 +52,7 @@ from __future__ import annotations
 
 import errno
 import zlib
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Container, Iterator, Sequence
 from contextlib import contextmanager, nullcontext, suppress
 from typing import NamedTuple
 
@@ -132,6 +133,7 @@ class Log:
         self.path = path
         self.topic = topic
         self.partition = partition
+        self.name = f"{topic}-{partition}"
         self._topic_id: bytes | None = None  # read from partition.metadata at first use
 
         # Contents
@@ -171,6 +173,7 @@ class Log:
             recovery_point=loaded.recovery_point,
             log_start_offset=loaded.log_start_offset,
             directory_changed=loaded.needs_sync,
+            active_size=self.segments.active.size,
         )
 
         # Failure
@@ -694,11 +697,12 @@ class Log:
     def shrink(self, shrink: SegmentShrink) -> bool:
         """Replace the first segment with its synced copy. Return False if the log has changed since `plan_shrink`."""
         old = self.segments[0]
-        is_usable = self._failure is None and self._pending_swap is None
+        is_usable = self._failure is None and self._pending_swap is None and not self.needs_journal([old])
         is_unchanged = shrink.token.is_current and old is shrink.segment and old.size == shrink.end
         if not (is_usable and is_unchanged):
             return False
 
+        self._unlink_from_journal([old])
         self.flush_state.directory_changed = True
         # A snapshot needs the batches after it, and the index entries before it.
         if old is self.segments.active:
@@ -786,6 +790,7 @@ class Log:
             self.token = LogToken()
 
     def _truncate_to(self, offset: int, is_marked: bool) -> None:
+        self._limit_journal(offset)
         removed = self.segments.starting_at_or_after(offset)
         removed.reverse()  # The newest segment goes first (invariant 1).
         had_snapshots = self._snapshots.remove_after(offset)
@@ -820,6 +825,7 @@ class Log:
             self._restart_at(offset)
 
     def _restart_at(self, offset: int, keeps_producers: bool = False) -> None:
+        self._limit_journal(0)
         new = LogSegment(
             self.pool, self.files, self.path, offset, 0, self._limits, self.segments.active.created_ms
         )
@@ -878,9 +884,10 @@ class Log:
         bases = cleaned.bases
         old = self.segments.from_offset(bases[0])[: len(bases)]
         are_unchanged = token.is_current and [each.base_offset for each in old] == bases
-        if not are_unchanged or old[-1] is self.segments.active:
+        if not are_unchanged or old[-1] is self.segments.active or self.needs_journal(old):
             return None
 
+        self._unlink_from_journal(old)
         self.invalidate_reads()
         self._truncation_replay.discard()
         created_ms = old[-1].created_ms
@@ -915,6 +922,27 @@ class Log:
         if self._pending_swap is not None:
             self._pending_swap.finish(self.files_to_delete)
             self._pending_swap = None
+
+    def needs_journal(self, segments: Container[LogSegment]) -> bool:
+        """Return whether one of these segments has records that only the journal makes durable, until the next flush."""
+        link = self.flush_state.link
+        return link is not None and not link.is_synced and link.segment in segments
+
+    def _unlink_from_journal(self, replaced: Container[LogSegment]) -> None:
+        link = self.flush_state.link
+        if link is not None and link.segment in replaced:
+            link.limit_to(0)
+
+    def _limit_journal(self, offset: int) -> None:
+        """Keep a replay from restoring the batch that contains `offset`, and all later ones."""
+        link = self.flush_state.link
+        if link is None:
+            return
+        is_kept = link.segment is self.segments.last_starting_before(offset)
+        if is_kept:
+            link.limit_to(link.segment.position_of(offset))
+        elif offset <= link.segment.base_offset:
+            link.limit_to(0)
 
     # Flushing and closing
 

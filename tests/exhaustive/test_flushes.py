@@ -26,6 +26,7 @@ from pykbroker.testing.simulated.disk import MemoryDisk
 from tests.programs.mutation.flushes import FlushOmittingDisk, flush_calls
 from tests.support.handlers.storage_broker import batch
 from tests.support.log.compacting import compact
+from tests.support.log.journaling import Journaling, values_after_start
 from tests.support.log.log_directories import TOPIC_ID, start_log_manager
 from tests.support.log.sample_log import BATCHES, failed_marker, file_data, fill
 from tests.support.zk.standalone_server import run_inline
@@ -278,6 +279,53 @@ def directory_that_cannot_flush_is_not_writable(disk: FlushOmittingDisk) -> None
     with suppress(OSError):
         write_probe(disk, "/d")
         raise AssertionError("the probe has succeeded")
+
+
+def journaled_log(disk: MemoryDisk) -> tuple[Journaling, Log]:
+    journaling = Journaling(start_log_manager(disk, "/d"))
+    log = journaling.new_log("t")
+    journaling.produce(log, b"a", b"b")
+    return journaling, log
+
+
+@scenario
+def journal_is_allocated_before_its_first_round(disk: FlushOmittingDisk) -> None:
+    Journaling(start_log_manager(disk, "/d"))
+    assert_durable(disk, "pykbroker.journal-")
+
+
+@scenario
+def journaled_records_survive_also_after_their_replay(disk: FlushOmittingDisk) -> None:
+    journaled_log(disk)[0].manager.abandon()
+    assert values_after_start(disk.after_crash(), "/d") == {"t": [b"first", b"a", b"b"]}
+    LogManager.open(disk, ["/d"])
+    assert_durable(disk, ".log")
+
+
+@scenario
+def damaged_journal_is_not_forgotten(disk: FlushOmittingDisk) -> None:
+    journaling, _ = journaled_log(disk)
+    journaling.manager.abandon()
+    file_data(disk, journaling.journal.path)[100] ^= 1
+    LogManager.open(disk, ["/d"])
+    assert_durable(disk, "recovery-point", disk.after_crash_with_all_names())
+
+
+@scenario
+def journal_releases_a_log_only_when_its_deletion_is_durable(disk: FlushOmittingDisk) -> None:
+    journaling, log = journaled_log(disk)
+    journaling.manager.delete("t", 0, bytes(16))
+    assert journaling.checkpoint()
+    assert not disk.after_crash().exists(log.path)
+
+
+@scenario
+def journal_releases_a_stray_log_only_when_it_is_flushed(disk: FlushOmittingDisk) -> None:
+    journaling, _ = journaled_log(disk)
+    [(_, stray_path)] = journaling.manager.set_aside("t", 0, bytes(16))
+    assert journaling.checkpoint()
+    assert_durable(disk, ".log")
+    assert f"{stray_path}/{0:020}.log" in disk.synced_entries
 
 
 def open_database(disk: MemoryDisk, **options: Any) -> Database:

@@ -6,7 +6,7 @@ import os
 from collections import Counter
 from collections.abc import Sequence
 from time import sleep
-from typing import Any
+from typing import Any, cast
 
 from pykbroker.base.machine.clock import SystemClock
 from pykbroker.base.machine.files import DiskFiles, Files, printable_path
@@ -20,6 +20,7 @@ from pykbroker.log.checkpoints import META_PROPERTIES
 from pykbroker.log.state.damage_marker import describe_offsets
 from pykbroker.log.verification.listing import find_logs
 from pykbroker.log.verification.marking import mark_log
+from pykbroker.log.verification.replayed_view import ReplayedFiles
 from pykbroker.log.verification.verifier import LogReport, LogVerifier
 from pykbroker.tools.client.errors import print_notice
 
@@ -58,7 +59,8 @@ def verify_logs(
     mark_errors = []
     with Progress(in_logs=progress) as line:
         pacer = Pacer(line, max_rate)
-        verifier = LogVerifier(files, pacer.on_read, lambda: sleep(REREAD_PAUSE_S))
+        replayed = ReplayedFiles(files)
+        verifier = LogVerifier(cast(Files, replayed), pacer.on_read, lambda: sleep(REREAD_PAUSE_S))
         for number, path in enumerate(paths, 1):
             pacer.activity = f"Verifying log {number} of {len(paths)}"
             report = verifier.verify(path)
@@ -83,11 +85,13 @@ def verify_logs(
                 f"Not marking {printable_path(path)}: an intact log can have these findings too. If the other"
                 " replicas do not share them, repair it manually"
             )
+    for path, problem in replayed.errors.items():
+        print_notice(f"The journal {printable_path(path)} cannot be replayed completely: {problem}")
     if mark_errors:
         raise StartError("; ".join(mark_errors), ExitCode.IOERR)
     if any(report.findings for report in reports):
         return DAMAGE_FOUND
-    return ExitCode.IOERR if any(report.error for report in reports) else 0
+    return ExitCode.IOERR if replayed.errors or any(report.error for report in reports) else 0
 
 
 def list_logs(files: Files, directories: Sequence[str]) -> list[str]:

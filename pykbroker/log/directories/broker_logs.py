@@ -34,6 +34,7 @@ from pykbroker.log.directories.log_dir import LOCK, LogDir, log_path
 from pykbroker.log.directories.log_names import DELETE, STRAY, marked_path, parse_log_name
 from pykbroker.log.directories.move_copy import LogMove
 from pykbroker.log.directories.recovery_job import RecoveryJob, StoredLog
+from pykbroker.log.flushing.journal_link import VOID_MARKER
 from pykbroker.log.log import Log
 from pykbroker.log.recovery.loader import RecoveryNeeded
 from pykbroker.log.segments.file_pool import FilePool
@@ -50,6 +51,7 @@ EMPTY_LOG_FILES = {  # the files of a log that was never written to
     offset_name(0) + TIME_INDEX_SUFFIX,
     PARTITION_METADATA,
     EPOCH_FILE,
+    VOID_MARKER.name,
 }
 
 
@@ -287,6 +289,7 @@ class BrokerLogs:
         log = Log.open(self.files, log_path(directory, key), *key, settings, now_ms, pool=self.pool)
         if topic_id is not None:
             log.set_topic_id(topic_id)
+        directory.journals.disown_entries(log)
         directory.logs[key] = self.logs[key] = log
         return log
 
@@ -383,9 +386,12 @@ class BrokerLogs:
 
     def set_aside(self, topic: str, partition: int, unique: bytes) -> list[tuple[str, str]]:
         """Close a log and rename it to -stray, using the random bytes `unique`. Return the (old, new) paths."""
+        log = self.get(topic, partition)
         moves = [(path, marked_path(path, unique, STRAY)) for path in self._forget((topic, partition))]
         for path, stray_path in moves:
             move_directory(self.files, path, stray_path)
+            if log is not None and log.flush_state.link is not None:
+                log.flush_state.link.directory = stray_path  # The journal's next checkpoint syncs it there.
         return moves
 
     def is_unused(self, key: TopicPartition) -> bool:

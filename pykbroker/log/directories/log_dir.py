@@ -17,6 +17,7 @@ from pykbroker.base.partition_ids import TopicPartition
 from pykbroker.config.properties import parse_properties
 from pykbroker.errors import ExitCode, StartError
 from pykbroker.log.checkpoints import META_PROPERTIES
+from pykbroker.log.directories.journals import Journals
 from pykbroker.log.directories.offset_checkpoints import Checkpoints
 from pykbroker.log.log import Log
 
@@ -31,6 +32,7 @@ class LogDir:
     lock: FileLock
     properties: dict[str, str] | None  # from meta.properties; None if there is none yet
     checkpoints: Checkpoints
+    journals: Journals
     is_new: bool = False  # it had no owner at startup
     formatted_for: str | None = None  # the cluster ID that `format_log_dir` wrote
     clean: bool = False  # the last shutdown was clean, so its logs can wait for their first use
@@ -79,6 +81,7 @@ def open_log_dir(files: Files, path: str) -> LogDir:
             lock,
             properties,
             checkpoints,
+            Journals(files, path, checkpoints.recovery_points),
             is_new=properties is None,
             formatted_for=formatted_id,
             ignores_case=files.exists(f"{path}/{LOCK.upper()}"),

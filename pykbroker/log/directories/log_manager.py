@@ -7,6 +7,7 @@
     log-start-offset-checkpoint       log start offsets that are above the base offset of the first segment
     replication-offset-checkpoint     high watermarks
     cleaner-offset-checkpoint         the offset up to which each log is compacted
+    pykbroker.journal-<id>            records that may not be flushed in their segments yet (log/journal)
     pykbroker.reserve                 space that is set aside for freeing a full disk (server/upkeep/full_disks.py)
     pykbroker.run                     the last run that used the directory (pykbroker only; log_incarnation.py)
     pykbroker.new-markers             `verify-logs --mark` has marked a log (verification/marking.py)
@@ -14,14 +15,17 @@
     <topic>-<partition>/              a log; log_names.py lists the other subdirectories
 
 The layout is that of Kafka 3.9 in ZooKeeper mode, and either broker can start from the other's files. The lifecycle is
-`LogManager.open` (lock, read the owner), `identify` (check broker and cluster), `load`, and finally `close`.
+`LogManager.open` (lock, read the owner, replay the journal), `identify` (check broker and cluster), `load`, and
+finally `close`.
 
 Invariants:
 
 1. A directory that cannot be this broker's raises StartError before its data is changed. That is one of another cluster
-   or broker, one in KRaft format, or a new one with unknown subdirectories.
+   or broker, one in KRaft format, or a new one with unknown subdirectories. A replay only completes what the
+   directory's owner has flushed.
 2. Loading opens no logs (broker_logs.py), and a deferred or offline log keeps its checkpoint entries.
-3. A directory gets the clean shutdown file only if none of its logs has stayed deferred since an unclean shutdown.
+3. A directory gets the clean shutdown file only if none of its logs has stayed deferred since an unclean shutdown,
+   and no journal is left.
 4. The old checkpoints and the unclean shutdown are the evidence that logs may have lost records. So `record_loss` must
    succeed before a periodic checkpoint or the clean shutdown file is written. A truncation does not wait for it.
 """
@@ -46,6 +50,7 @@ from pykbroker.log.checkpoints import (
 )
 from pykbroker.log.directories import log_incarnation
 from pykbroker.log.directories.broker_logs import BrokerLogs
+from pykbroker.log.directories.journals import for_each_in_turn
 from pykbroker.log.directories.log_closing import close_logs
 from pykbroker.log.directories.log_dir import (
     FailedLogDir,
@@ -58,7 +63,7 @@ from pykbroker.log.directories.log_dir import (
 from pykbroker.log.directories.log_names import DELETE, FUTURE, is_expected_subdirectory, parse_log_name
 from pykbroker.log.directories.log_start_sync import LogStartSync
 from pykbroker.log.directories.offset_checkpoints import CheckpointJob, OffsetCheckpointFile
-from pykbroker.log.flushing.flush import RunAll, run_sequentially
+from pykbroker.log.flushing.flush import ForEach, RunAll, run_sequentially
 from pykbroker.log.log import Log
 from pykbroker.log.segments.file_pool import FilePool
 
@@ -79,13 +84,19 @@ class LogManager(BrokerLogs):
 
     @classmethod
     def open(
-        cls, files: Files, paths: Iterable[str], max_open_files: int = 4096, tolerate_failed: bool = False
+        cls,
+        files: Files,
+        paths: Iterable[str],
+        max_open_files: int = 4096,
+        tolerate_failed: bool = False,
+        for_each: ForEach = for_each_in_turn,
     ) -> LogManager:
-        """Create missing directories, lock all of them, and read their owners. Raise StartError on failure.
+        """Create missing directories, lock all of them, read their owners and replay their journals, or raise StartError.
 
         Args:
             max_open_files: The process's limit on open files.
             tolerate_failed: Other brokers have replicas of the logs on a failed disk, so one working directory is enough.
+            for_each: Runs the replays of the logs.
         """
         opened: list[LogDir] = []
         failed: list[FailedLogDir] = []
@@ -102,6 +113,9 @@ class LogManager(BrokerLogs):
                     failed.append(error)
             if failed and not (opened and tolerate_failed):
                 raise failed[0]
+            for directory in opened:
+                with start_errors(directory.path):
+                    directory.journals.replay(for_each)
         except BaseException:
             for directory in opened:
                 directory.lock.release()
@@ -331,10 +345,15 @@ class LogManager(BrokerLogs):
         clean: list[LogDir] = []
         for directory in self.dirs:
             failed = close_logs([*directory.logs.values()], run_all)
+            has_journal = True
+            if not failed and not directory.is_missing:
+                try:
+                    has_journal = not directory.journals.close(directory.logs.values())
+                except OSError as error:
+                    failed.append(error)
             by_errno = {failure.errno: _with_path(failure, directory.path) for failure in failed}
             failures += by_errno.values()
-            is_clean = not failed and not directory.is_missing and not self._needs_recovery(directory)
-            if is_clean and self._loaded:
+            if not has_journal and not self._needs_recovery(directory) and self._loaded:
                 clean.append(directory)
         try:
             if self._loaded:
@@ -365,6 +384,7 @@ class LogManager(BrokerLogs):
         for log in self.logs.values():
             log.abandon()
         for directory in self.dirs:
+            directory.journals.abandon()
             directory.lock.release()
 
 

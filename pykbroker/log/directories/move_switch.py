@@ -111,6 +111,7 @@ def replace(dirs: LogManager, move: LogMove) -> Log:
         future_log.damage.add(old.damage.offsets, old.damage.reason)  # The copy has the same gaps.
     has_files_to_keep = move.is_repair and (move.keeps_old_segments or list_quarantine(old.files, old.path))
     dirs.cap_checkpoints(key, future_log.recovery_point, keeps_log_start=True)
+    to.journals.disown_entries(future_log)
     path = log_path(to, key)
     renamed_path = marked_path(old.path, move.unique, STRAY if has_files_to_keep else DELETE)
     move_directory(dirs.files, old.path, renamed_path)

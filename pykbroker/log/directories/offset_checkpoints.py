@@ -105,6 +105,13 @@ class OffsetCheckpointFile:
             self._files.atomic_write(self.path, format_offsets(offsets), durable=durable or self._is_durable)
             self.offsets = offsets
 
+    def raise_to(self, min_offsets: dict[TopicPartition, int]) -> None:
+        """Durably raise these entries. No write may be in progress."""
+        raised = {key: offset for key, offset in min_offsets.items() if offset > self.offsets.get(key, 0)}
+        if raised:
+            self._files.atomic_write(self.path, format_offsets(self.offsets | raised))
+            self.offsets = self.offsets | raised
+
 
 class Checkpoints:
     """The checkpoint files of one log directory."""

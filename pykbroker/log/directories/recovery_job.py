@@ -105,6 +105,7 @@ class RecoveryJob:
         # `Log.open` would create an empty log in place of the missing one.
         if stored.directory.is_missing or not self._files.exists(path):
             raise OSError(errno.ENOENT, "the log was deleted, moved or unmounted", path)
+        stored.directory.journals.replay_before_opening(path, may_block=pace is not None)
         try:
             return Log.open(
                 self._files,

@@ -26,6 +26,7 @@ from typing import Any
 from pykbroker.base.machine import volume_sync
 from pykbroker.base.machine.files import File, Files, write_to_disk_cache
 from pykbroker.log.fencing import LogToken
+from pykbroker.log.flushing.journal_link import JournalLink
 from pykbroker.log.segments.file_pool import FileHandle, FilePool
 from pykbroker.log.segments.index import TransactionIndex
 
@@ -45,6 +46,8 @@ class FlushJob:
         "end_offset",
         "error",
         "handles",
+        "link",
+        "link_position",
         "parents",
         "snapshots",
         "temporary",
@@ -63,6 +66,8 @@ class FlushJob:
         self.aborted: list[TransactionIndex] = []  # the transaction indexes that the job covers
         self.covers_only_segments = False  # The job does not advance the recovery point.
         self.covers_truncation = False
+        self.link: JournalLink | None = None
+        self.link_position = 0  # The job makes the link's entries obsolete up to here.
         self.done = False
         self.error: OSError | None = None
 

@@ -8,6 +8,7 @@ from collections.abc import Iterable, Sequence
 from pykbroker.log.checkpoints import PARTITION_METADATA
 from pykbroker.log.fencing import LogToken
 from pykbroker.log.flushing.flush import FlushJob
+from pykbroker.log.flushing.journal_link import JournalLink
 from pykbroker.log.flushing.segment_ends import SegmentEnds
 from pykbroker.log.flushing.truncation_marker import TruncationMarker
 from pykbroker.log.segments.file_pool import FilePool
@@ -24,7 +25,10 @@ class FlushState:
 
     Attributes:
         recovery_point: All offsets below this are flushed, with the files that are derived from their batches.
-        flushed_offset: No crash loses the records below this offset. It is above the recovery point only on a full disk.
+        flushed_offset: No crash loses the records below this offset. It is above the recovery point if the journal
+            has them, or on a full disk.
+        link: The link to the journal. Its segment is the first that may have unflushed records, so every job covers it.
+        size_at_last_job: The size that the active segment had when the last job began.
         durable_log_start: No crash brings back the records below this offset.
         ends: The rolls and snapshots that are not flushed yet.
         directory_changed: A file was created, removed or renamed since the last job began.
@@ -43,7 +47,9 @@ class FlushState:
         "ends",
         "flushed_offset",
         "is_id_durable",
+        "link",
         "recovery_point",
+        "size_at_last_job",
         "unsynced_parents",
     )
 
@@ -57,6 +63,7 @@ class FlushState:
         recovery_point: int,
         log_start_offset: int,
         directory_changed: bool,
+        active_size: int,
     ) -> None:
         self._epochs = epochs
         self._snapshots = snapshots
@@ -68,6 +75,8 @@ class FlushState:
         self.directory_changed = directory_changed
         self.is_id_durable = recovery_point > 0 and not directory_changed
         self.unsynced_parents: tuple[str, ...] = ()
+        self.link: JournalLink | None = None
+        self.size_at_last_job = active_size
 
     def is_flushed(self, log_end_offset: int) -> bool:
         has_changes = self.directory_changed or self._truncation.is_set
@@ -92,9 +101,8 @@ class FlushState:
     ) -> FlushJob:
         """Return a job for the oldest unflushed segments of the log in `path`. An OSError changes nothing here."""
         covered, end_offset = next_segments(segments, self.recovery_point, log_end_offset)
-        job = FlushJob(pool.files, end_offset, token)
+        job = self._new_job(pool, segments, end_offset, token)
         job.covers_truncation = self._truncation.is_set and covered[-1] is segments.active
-        job.parents = self.unsynced_parents
         try:
             self._hand_over(job, pool, path, covered)
         except OSError:
@@ -107,10 +115,9 @@ class FlushState:
     ) -> FlushJob:
         """Like `create_job`, but write no file. Recovery rebuilds what this job leaves out from the batches."""
         covered, end_offset = next_segments(segments, self.flushed_offset, log_end_offset)
-        job = FlushJob(pool.files, end_offset, token)
+        job = self._new_job(pool, segments, end_offset, token)
         job.covers_only_segments = True
         job.directory = path
-        job.parents = self.unsynced_parents
         try:
             for segment in covered:
                 job.pin(segment.handle)
@@ -119,6 +126,16 @@ class FlushState:
         except OSError:
             job.release()
             raise
+        return job
+
+    def _new_job(self, pool: FilePool, segments: LogSegments, end_offset: int, token: LogToken) -> FlushJob:
+        job = FlushJob(pool.files, end_offset, token)
+        job.parents = self.unsynced_parents
+        if self.link is not None:
+            job.link = self.link
+            # After a truncation, the entries can end beyond the segment.
+            job.link_position = max(self.link.segment.size, self.link.journaled_position)
+        self.size_at_last_job = segments.active.size
         return job
 
     def _hand_over(self, job: FlushJob, pool: FilePool, path: str, segments: Iterable[LogSegment]) -> None:
@@ -157,6 +174,8 @@ class FlushState:
     def complete(self, job: FlushJob) -> None:
         """Apply a successful job."""
         self.unsynced_parents = ()
+        if job.link is not None:
+            job.link.on_synced(job.link_position, is_complete=not job.covers_only_segments)
         if job.token.is_current:  # Otherwise these offsets may hold other records by now.
             self.flushed_offset = max(self.flushed_offset, job.end_offset)
             if not job.covers_only_segments:

@@ -14,6 +14,7 @@ from dataclasses import dataclass, field
 
 from pykbroker.base.program_log import get_logger
 from pykbroker.log.fencing import LogFiles
+from pykbroker.log.flushing.journal_link import MARKER_PREFIX
 from pykbroker.log.flushing.segment_ends import END_SUFFIX, SegmentEnds
 from pykbroker.log.flushing.truncation_marker import TruncationMarker
 from pykbroker.log.recovery.loaded_log import LoadedLog
@@ -216,7 +217,8 @@ class LogLoader:
         self._names = [name for name, is_directory in files.listdir(self.directory) if not is_directory]
         if self.pace is None and any(name.endswith(segment_swap.SWAP_SUFFIX) for name in self._names):
             raise RecoveryNeeded(self.directory)
-        if not segment_swap.recover_swaps(files, self.directory, self._names, self._end_of):
+        names = [name for name in self._names if not name.startswith(MARKER_PREFIX)]
+        if not segment_swap.recover_swaps(files, self.directory, names, self._end_of):
             return False
         self._names = [name for name, is_directory in files.listdir(self.directory) if not is_directory]
         return True

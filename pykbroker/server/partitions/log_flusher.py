@@ -1,23 +1,25 @@
 """Group commit: the flushes of a broker's logs, each shared by everything that waits for it.
 
 A record that no second broker has is committed only when it is flushed (partition.py), so on a single broker every write
-waits for the disk. A flush takes about as long for one record as for thousands, and the file system combines the flushes
-of different logs if they run at the same time. So writers do not flush. They *request* a flush, and the partition wakes
-them when it has ended.
+waits for the disk. A flush takes about as long for one record as for thousands. So writers do not flush. They *request* a
+flush, and the partition wakes them when it has ended. If the log directory's journal can take the log's tail, that is one
+*round* for all such logs (journal_writer.py). Otherwise it is a *job*, which syncs the log's own files.
 
     state of a partition    means                                           leaves it when
     idle                    no flush is requested                           `request` is called
+    waiting                 it waits for the journal's next round           that round begins, and covers the log's end
     queued                  it waits for one of MAX_RUNNING_FLUSHES jobs    its job begins, and covers the log's end
-    running                 a worker thread syncs its files                 the job ends; it is queued again if it was
+    running                 a worker thread syncs its files or its round    that ends; it waits or is queued again if it was
                                                                             requested meanwhile
 
-Jobs begin after the poller has served the sockets that are ready, so the requests that arrived together share one. A job
-needs no task, because two task switches would take longer than the flush of a fast disk.
+Both begin after the poller has served the sockets that are ready, so the requests that arrived together share one. Neither
+needs a task, because two task switches would take longer than the flush of a fast disk.
 
 Invariants:
 
-1. A log has at most one job. The kernel reports a failed write to only one of two concurrent fsyncs.
-2. A flush that is due is queued, running or about to be retried, so it never depends on a further write.
+1. A log has at most one job. The kernel reports a failed write to only one of two concurrent fsyncs. A round may run
+   beside a job, because it syncs another file.
+2. A flush that is due is waiting, queued, running or about to be retried, so it never depends on a further write.
 3. A failed fsync is not repeated, because the log then rejects flushes (log/flushing/flush.py). Only a job that could not
    begin, for example for lack of file descriptors, succeeds at a retry.
 4. Committing records needs no free space. If a full disk rejects the indexes or the leader epochs, the job syncs only the
@@ -31,66 +33,27 @@ from __future__ import annotations
 
 import math
 from collections import deque
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from copy import copy
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Protocol
 
 import trio
 
+from pykbroker.base.machine import system
 from pykbroker.base.machine.clock import Clock
 from pykbroker.base.machine.poller import Poller
-from pykbroker.base.machine.threads import MAX_PARALLEL_THREADS, Threads, Worker
+from pykbroker.base.machine.threads import MAX_PARALLEL_THREADS, OnDone, Threads, Worker
+from pykbroker.log.directories.log_manager import LogManager
 from pykbroker.log.flushing.flush import FlushJob
 from pykbroker.log.log import Log
-from pykbroker.server.partitions.disk_faults import DiskFaults
+from pykbroker.server.partitions.flush_status import Flushable, FlushCall
+from pykbroker.server.partitions.journal_writer import JournalWriter
 from zk.disk_reserve import OUT_OF_SPACE
 
 MAX_RUNNING_FLUSHES = MAX_PARALLEL_THREADS
 RETRY_S = 1.0
-
-
-@dataclass(slots=True)
-class FlushCall:
-    """A task in `LogFlusher.flush`, which waits for all files of the log up to `end_offset`."""
-
-    end_offset: int
-    ended: trio.Event = field(default_factory=trio.Event)
-    error: OSError | None = None
-
-
-@dataclass(slots=True)
-class FlushStatus:
-    """The flushes of one partition. Only `LogFlusher` changes it.
-
-    Attributes:
-        last_flush_ms: The monotonic time at which the last job began.
-        is_requested: A job that has not begun yet will cover the log's end.
-        calls: The tasks that wait for that job.
-        error: The error of the last job, which should have flushed the records before `failed_end_offset`.
-    """
-
-    last_flush_ms: int
-    is_requested: bool = False
-    is_paused: bool = False
-    calls: list[FlushCall] = field(default_factory=list)
-    error: OSError | None = None
-    failed_end_offset: int = 0
-
-
-class Flushable(Protocol):
-    """The part of `Partition` that the flusher uses."""
-
-    log: Log
-    closed: bool
-    faults: DiskFaults
-    flush_status: FlushStatus
-
-    @property
-    def is_flush_due(self) -> bool: ...
-    def on_flush_ended(self) -> None: ...
 
 
 @dataclass(slots=True)
@@ -112,12 +75,13 @@ class Flush:
 
 
 class LogFlusher:
-    """Runs the flushes of all partitions, while `run` runs. `max_jobs` limits the files that they hold open."""
+    """Runs the flushes of all partitions, while `run` runs."""
 
-    def __init__(self, clock: Clock, threads: Threads, max_jobs: int) -> None:
+    def __init__(self, clock: Clock, threads: Threads, log_dirs: LogManager) -> None:
         self._clock = clock
         self._threads = threads
-        self._max_jobs = min(max_jobs, MAX_RUNNING_FLUSHES)
+        self._max_jobs = min(log_dirs.pool.max_flushes, MAX_RUNNING_FLUSHES)
+        self._writers = {each.path: JournalWriter(each, self, clock, threads) for each in log_dirs.dirs}
         self._queue: deque[Flushable] = deque()
         self._running: dict[Log, Flush] = {}
         self._failed: dict[Flushable, None] = {}
@@ -130,16 +94,19 @@ class LogFlusher:
 
     @property
     def is_idle(self) -> bool:
-        return not (self._queue or self._running)
+        return not (self._queue or self._running) and all(each.is_idle for each in self._writers.values())
 
     def is_flushing(self, log: Log) -> bool:
-        return log in self._running
+        return log in self._running or self._writer_of(log).is_writing(log)
 
     def running_since_ms(self) -> dict[str, int]:
-        """Return the monotonic time at which the oldest running job began, for each log directory that has one."""
+        """Return the monotonic time at which the oldest running job or round began, for each log directory that has one."""
         oldest: dict[str, int] = {}
         for log, flush in self._running.items():  # in the order of their beginning
             oldest.setdefault(log.path.rpartition("/")[0], flush.partition.flush_status.last_flush_ms)
+        for path, writer in self._writers.items():
+            if (began_ms := writer.round_began_ms) is not None:
+                oldest[path] = min(began_ms, oldest.get(path, began_ms))
         return oldest
 
     def request(self, partition: Flushable) -> None:
@@ -155,17 +122,17 @@ class LogFlusher:
         self.request(partition)
 
     async def flush(self, partition: Flushable) -> None:
-        """Flush everything that has been appended so far, or raise OSError. A cancellation ends only the wait."""
+        """Sync the log's own files as far as it has been appended, or raise OSError. A cancellation ends only the wait."""
         call = FlushCall(partition.log.log_end_offset)
         partition.flush_status.calls.append(call)
-        self.request(partition)
+        self._request_job(partition)
         await call.ended.wait()
         if call.error is not None:
             raise copy(call.error)
 
     @contextmanager
     def paused(self, partition: Flushable) -> Iterator[None]:
-        """Begin no job for the partition, so that its log's recovery point stops advancing."""
+        """Begin no job or round for the partition, so that its log's flushed offset stops advancing."""
         status = partition.flush_status
         status.is_paused = True
         try:
@@ -178,13 +145,15 @@ class LogFlusher:
     def use_poller(self, poller: Poller) -> None:
         """Begin and end the jobs in the poller's turns. Until then, and in a simulation, each job has a task."""
         self._poller = poller
-        self._worker = self._threads.worker(poller, self._max_jobs)
+        self._worker = self._threads.worker(poller, self._max_jobs + len(self._writers))
 
     async def run(self) -> None:
         """Begin the jobs that were requested outside of the poller's turn, and retry. Cancelling waits for all jobs."""
         try:
             async with trio.open_nursery() as nursery:
                 self._nursery = nursery
+                for writer in self._writers.values():
+                    nursery.start_soon(writer.run)
                 try:
                     while True:
                         await self._start_jobs_and_sleep()
@@ -207,30 +176,77 @@ class LogFlusher:
             self.request(partition)
         self._failed.clear()
 
+    def _writer_of(self, log: Log) -> JournalWriter:
+        return self._writers[log.path.rpartition("/")[0]]
+
+    def _request_job(self, partition: Flushable) -> None:
+        """Request the job for the partition's calls."""
+        if partition.flush_status.is_requested:
+            self.enqueue_job(partition)  # It may be waiting only for a round.
+        else:
+            self.request(partition)
+
     def _enqueue(self, partition: Flushable) -> None:
+        if not partition.flush_status.calls and self._writer_of(partition.log).offer(partition):
+            self.schedule_start()
+        else:
+            self.enqueue_job(partition)
+
+    def enqueue_job(self, partition: Flushable) -> None:
         running = self._running.get(partition.log)
         if running is not None:
             running.successors.append(partition)
             return
 
         self._queue.append(partition)
+        self.schedule_start()
+
+    def schedule_start(self) -> None:
         if not self._is_start_scheduled:
             self._is_start_scheduled = True
             if self._poller is None or not self._poller.call_soon(self._start_jobs):
                 self._sleep.cancel()
 
     def _start_jobs(self, _ended: bool = False) -> bool:
+        if self._nursery is not None:
+            for writer in self._writers.values():
+                writer.start_round()
         self._is_start_scheduled = False
         while self._queue and len(self._running) < self._max_jobs and self._nursery is not None:
             partition = self._queue.popleft()
             status = partition.flush_status
             if partition.log in self._running:
-                self._enqueue(partition)
+                self.enqueue_job(partition)
             elif status.is_requested and not status.is_paused:
                 status.is_requested = False
                 if status.calls or (partition.is_flush_due and not partition.closed):
                     self._begin(partition, self._nursery)
+                else:
+                    partition.on_flush_ended()  # A former partition's job may have flushed the same log.
         return False
+
+    def start_work(self, work: Callable[[], None], done: OnDone) -> None:
+        """Run `work` in a thread, and then call `done` with its OSError or None."""
+        assert self._nursery is not None
+        if self._worker is None:
+            self._nursery.start_soon(self._run_work_in_task, work, done)
+        else:
+            self._worker.start(work, done)
+
+    async def _run_work_in_task(self, work: Callable[[], None], done: OnDone) -> None:
+        try:
+            with trio.CancelScope(shield=True):
+                await self._threads.run(work)
+        except OSError as error:
+            done(error)
+        else:
+            done(None)
+
+    def start_pause(self, seconds: float, done: OnDone) -> bool:
+        """Call `done` after a pause that is too short for the event loop's timers. Return False if that is not possible."""
+        if self._worker is not None:
+            self._worker.start(partial(system.time.sleep, seconds), done)
+        return self._worker is not None
 
     def _begin(self, partition: Flushable, nursery: trio.Nursery) -> None:
         log = partition.log
@@ -238,6 +254,9 @@ class LogFlusher:
         flush = Flush(partition, log, log.log_end_offset, status.calls)
         status.calls = []
         status.last_flush_ms = self._clock.monotonic_ms()
+        # Before clients are served, recovery flushes every log once.
+        if self._poller is not None and not flush.calls:
+            self._writer_of(log).prepare_flush(log, len(self._queue))
 
         try:
             job = create_job(flush)
@@ -286,7 +305,6 @@ class LogFlusher:
         partition = flush.partition
         log = partition.log
         status = partition.flush_status
-        status.error = None
 
         is_complete = flush.log is log and not log.unflushed_truncation.is_set
         if flush.calls and flush.calls_error is not None:
@@ -300,17 +318,27 @@ class LogFlusher:
             else:
                 status.calls.append(call)
 
+        if status.calls:
+            self._request_job(partition)
+        self.succeed(partition)
+
+    def succeed(self, partition: Flushable) -> None:
+        """Report that a job or a round has flushed some of the partition's records."""
+        partition.flush_status.error = None
         partition.on_flush_ended()
-        if status.calls or partition.is_flush_due:
+        if partition.is_flush_due:
             self.request(partition)
 
     def _fail(self, flush: Flush, error: OSError) -> None:
-        partition = flush.partition
-        partition.flush_status.error = error
-        partition.flush_status.failed_end_offset = flush.end_offset
         for call in flush.calls:
             call.error = error
             call.ended.set()
+        self.fail(flush.partition, error, flush.end_offset)
+
+    def fail(self, partition: Flushable, error: OSError, end_offset: int) -> None:
+        """Report that the records before `end_offset` were not flushed, and retry later."""
+        partition.flush_status.error = error
+        partition.flush_status.failed_end_offset = end_offset
         partition.on_flush_ended()
 
         self._failed[partition] = None

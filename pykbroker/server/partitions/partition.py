@@ -72,7 +72,7 @@ from pykbroker.log.log import Log, LogAppendInfo
 from pykbroker.log.segments.file_slice import FileSlice
 from pykbroker.log.state.epochs import NO_EPOCH, EpochEnd
 from pykbroker.server.partitions.disk_faults import DiskFaults
-from pykbroker.server.partitions.log_flusher import FlushStatus
+from pykbroker.server.partitions.flush_status import FlushStatus
 from pykbroker.server.partitions.partition_reads import (
     READ_ALL,
     READ_COMMITTED,

@@ -104,7 +104,7 @@ class ReplicaManager:
         self.logs = ReplicaLogs(log_dirs, broker_id, clock)
         self.settings = PartitionSettings(config, lambda topic: self._topics.get(topic, {}).values())
         self.checkpointer = Checkpointer(log_dirs, threads, self.on_disk_error)
-        self.flusher = LogFlusher(clock, threads, log_dirs.pool.max_flushes)
+        self.flusher = LogFlusher(clock, threads, log_dirs)
         self._log_dirs = log_dirs
         self._clock = clock
         self._threads = threads

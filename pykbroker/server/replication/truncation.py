@@ -154,6 +154,12 @@ async def truncate_committed(partition: Partition, offset: int, is_followed: IsF
     """
     log = partition.log
     token = log.token
+    if log.needs_journal(log.segments.starting_at_or_after(offset)):
+        # These segments are only renamed, and no replay writes to the quarantine.
+        with suppress(OSError):  # On a full disk, it syncs only the segments, which is enough.
+            await partition.flush()
+        if not is_followed() or not token.is_current:
+            return
     quarantine = Quarantine(log.files, log.path, log.log_end_offset)
     split = log.segment_split_by(offset)
     try:

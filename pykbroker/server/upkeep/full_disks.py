@@ -16,7 +16,7 @@ fetches of a follower, up to MAX_COPY_BYTES. The metadata store has its own (zk/
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from contextlib import ExitStack, closing
+from contextlib import ExitStack, closing, suppress
 from heapq import nlargest
 from weakref import WeakKeyDictionary
 
@@ -164,6 +164,9 @@ class FullDisks:
                 )
 
     async def _shrink(self, partition: Partition, reserve: DiskReserve) -> None:
+        if partition.log.needs_journal(partition.log.segments[:1]):
+            with suppress(OSError):  # On a full disk, it syncs only the segments, which is enough.
+                await partition.flush()
         log = partition.log
         shrink = None if partition.closed else log.plan_shrink()
         if shrink is None:

@@ -62,6 +62,7 @@ from tests.programs.simulation.run_context import (
 )
 from tests.programs.simulation.share_members import ShareGroup
 from tests.programs.simulation.single_replica_client import SingleReplicaProducer
+from tests.programs.simulation.small_journal import small_journal
 from tests.programs.simulation.small_limits import small_limits
 from tests.programs.simulation.store_durability import StoreDurabilityCheck
 from tests.programs.simulation.table_client import SETTINGS as TABLE_SETTINGS
@@ -215,7 +216,7 @@ class Simulation:
     def run(self) -> int:
         """Return the number of acknowledged records, or raise AssertionError."""
         world = MemoryWorld(self._plan.seed, self._latencies.delay, self._latencies.work_s)
-        with small_limits(self._plan.small_limits):
+        with small_limits(self._plan.small_limits), small_journal(self._plan.seed):
             return run_with_watchdog(world, self._main, world)
 
     async def _main(self, world: MemoryWorld) -> int:

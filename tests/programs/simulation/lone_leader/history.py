@@ -22,6 +22,7 @@ from tests.programs.simulation.run_context import TOPIC, RunContext
 from tests.programs.simulation.runs import logging_to, reason
 from tests.programs.simulation.seeded_histories import Outcome
 from tests.programs.simulation.simulation import END_S, SETTINGS, copiers, offset_commits
+from tests.programs.simulation.small_journal import small_journal
 from tests.programs.simulation.wakeup_check import checking_wakeups
 from tests.programs.simulation.watchdog import run_with_watchdog
 from tests.support.world.cluster import Cluster
@@ -56,7 +57,8 @@ class History:
         """Return the number of acknowledged records, or raise AssertionError."""
         latencies = Latencies(self.seed, DELAY_S, self.rng.choice(DISKS_S), LAG_S)
         world = MemoryWorld(self.seed, latencies.delay, latencies.work_s)
-        return run_with_watchdog(world, self.main, world)
+        with small_journal(self.seed):
+            return run_with_watchdog(world, self.main, world)
 
     async def main(self, world):
         async with Cluster.running(world, self.broker_count, **self.settings) as self.cluster:

@@ -18,6 +18,36 @@ BUGS = (
         ),
     ),
     Bug(
+        "journal-skips-replay",
+        (),
+        "A startup deletes the journal without writing its entries.",
+        (Edit("pykbroker/log/journal/replay.py", "file.pwritev([data], len(data), position)", "pass"),),
+    ),
+    Bug(
+        "journal-skips-sync",
+        (),
+        "A round of the journal is not synced.",
+        (Edit("pykbroker/log/journal/ring.py", "self.file.fsync()", "pass"),),
+    ),
+    Bug(
+        "journal-reuses-live-space",
+        (),
+        "A checkpoint frees the journal's space without flushing the logs.",
+        (Edit("pykbroker/log/journal/ring.py", "if link.synced_position < position]", "if False]"),),
+    ),
+    Bug(
+        "journal-revives-truncated-records",
+        (),
+        "A truncation does not limit the replay.",
+        (
+            Edit(
+                "pykbroker/log/log.py",
+                "link.limit_to(link.segment.position_of(offset))",
+                "link.is_open = False",
+            ),
+        ),
+    ),
+    Bug(
         "flush-skips-directory",
         (),
         "A flush does not sync the log's directory.",

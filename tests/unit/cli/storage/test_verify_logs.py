@@ -9,6 +9,10 @@ import pytest
 
 from pykbroker.cli.common import progress
 from pykbroker.cli.storage import verify_logs
+from pykbroker.log.journal.rounds import BLOCK_BYTES
+from pykbroker.testing.simulated.disk import MemoryDisk
+from tests.support.log.journaling import Journaling
+from tests.support.log.log_directories import start_log_manager
 from wire.records.record import Record, build_batch
 
 BATCH = build_batch([Record(0, 1000, b"key", b"value")])
@@ -138,3 +142,37 @@ def test_log_that_is_a_symbolic_link_is_verified(run_plain, logs, tmp_path):
     (logs / "orders-1").rename(tmp_path / "elsewhere")
     (logs / "orders-1").symlink_to(tmp_path / "elsewhere")
     assert run_plain("verify-logs", str(logs)).out == "Checked 2 logs: 2 intact.\n"
+
+
+@pytest.fixture
+def crashed(tmp_path):
+    """A log directory after a power cut, with three records of t-0 that only the journal has."""
+    disk = MemoryDisk()
+    journaling = Journaling(start_log_manager(disk, "/log"))
+    journaling.produce(journaling.new_log("t"), b"a", b"b", b"c")
+    journaling.manager.checkpoint({("t", 0): 4})
+    disk.sync_directory("/log")
+    for path, data in disk.after_crash().contents().items():
+        file = tmp_path / path[1:]
+        file.parent.mkdir(parents=True, exist_ok=True)
+        file.write_bytes(data)
+    return tmp_path / "log"
+
+
+def test_records_that_only_the_journal_has_are_not_missing(run_plain, crashed):
+    segment = (crashed / "t-0" / SEGMENT).read_bytes()
+    result = run_plain("verify-logs", str(crashed))
+    assert (result.code, result.err) == (0, "")
+    assert "t-0: log start offset 0, log end offset 4" in result.out
+    assert (crashed / "t-0" / SEGMENT).read_bytes() == segment
+
+
+def test_damaged_journal_is_reported(run_plain, crashed):
+    [journal] = crashed.glob("pykbroker.journal-*")
+    content = bytearray(journal.read_bytes())
+    content[BLOCK_BYTES + 100] ^= 1
+    journal.write_bytes(content)
+    result = run_plain("verify-logs", str(crashed))
+    assert result.code == 1
+    assert "t-0: damaged within offsets 2 to 3" in result.out
+    assert "has 1 damaged write" in result.err
