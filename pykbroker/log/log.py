@@ -96,6 +96,7 @@ from wire.errors import ErrorCode
 from wire.records.batch import NO_TIMESTAMP, PREFIX, PREFIX_SIZE, BatchHeader
 
 CHECKPOINT_SNAPSHOT_BYTES = 1024 * 1024  # recovering less than this costs less than a snapshot
+CHECKPOINT_FLUSH_BYTES = 16 * 1024 * 1024  # after a kill, recovery compares unflushed bytes with the disk
 DELETE_BATCH_SIZE = 32  # segments per call; each takes three or four renames
 
 
@@ -959,7 +960,8 @@ class Log:
     def prepare_checkpoint(self) -> bool:
         """Return whether a flush should precede the next checkpoint, because recovery would otherwise read too much.
 
-        That is so after a roll, and if many flushed records follow the last snapshot. This then takes another.
+        That is so after a roll, and if many flushed records or very many unflushed ones follow the last snapshot. This
+        then takes another.
         """
         snapshots = self._snapshots
         active_offset = self.segments.active.base_offset
@@ -969,7 +971,7 @@ class Log:
 
         size = self._bytes_since_snapshot()
         is_long = size >= CHECKPOINT_SNAPSHOT_BYTES and self.producers.is_snapshot_due(size)
-        if (has_rolled or has_flushed_more) and is_long:
+        if is_long and (has_rolled or has_flushed_more or size >= CHECKPOINT_FLUSH_BYTES):
             with suppress(OSError):  # Recovery does not need it.
                 snapshots.remove_superseded(set(self.segments.base_offsets), self.recovery_point)
                 self._take_snapshot(self.log_end_offset)

@@ -56,3 +56,14 @@ def test_transaction_that_is_open_in_the_last_snapshot_stays_complete_after_comp
     log = open_log(disk, recovery_point=log.recovery_point, **COMPACT)
 
     assert not log.producers.ongoing
+
+
+def test_checkpoint_flushes_a_long_segment_that_nothing_else_flushes(disk, open_log, monkeypatch):
+    monkeypatch.setattr("pykbroker.log.log.CHECKPOINT_SNAPSHOT_BYTES", 100)
+    monkeypatch.setattr("pykbroker.log.log.CHECKPOINT_FLUSH_BYTES", 5_000)
+    log = open_log(disk)
+    batch = build_batch([Record(0, 1000, None, bytes(3_000))])
+    log.append(batch, 0, 1000)
+    assert not log.prepare_checkpoint()
+    log.append(batch, 0, 1000)
+    assert log.prepare_checkpoint()
