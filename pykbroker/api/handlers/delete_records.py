@@ -6,6 +6,8 @@ are live or can be elected. It fails with REQUEST_TIMED_OUT if the followers tak
 
 Records that wait for a flush can be deleted only after it (pending_flushes.py). If it fails or takes too long, the
 committed records are deleted, which frees a full disk, and the partition fails with the retriable LEADER_NOT_AVAILABLE.
+Only the next checkpoint or a successful retry makes that deletion durable, because waiting for it could take as long.
+The wait never extends a deletion to records or partitions that are newer than the request.
 
 Versions: v2 is flexible.
 
@@ -14,8 +16,9 @@ Kafka counterpart: ReplicaManager.deleteRecords and DelayedDeleteRecords.
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 from functools import partial
+from typing import NamedTuple
 
 import trio
 
@@ -51,15 +54,24 @@ PendingDeletions = list[tuple[DeleteRecordsPartitionResult, Partition, int]]
 """The result, the partition and the new log start offset of each partition whose records were deleted."""
 
 
+class Wait(NamedTuple):
+    """A request's wait for flushes: the log end offsets before it, and the partitions whose flush has not ended."""
+
+    log_ends: Mapping[Partition, int]
+    unflushed: Collection[Partition]
+
+
 @eager
 async def handle(ctx: Context, request: DeleteRecordsRequest) -> DeleteRecordsResponse:
     began_ms = ctx.broker.clock.monotonic_ms()
-    ends = await ctx.run_steps(find_unflushed_ends(ctx, request))
+    log_ends: dict[Partition, int] = {}
+    ends = await ctx.run_steps(find_unflushed_ends(ctx, request, log_ends))
     unflushed = await wait_for_flushes(ctx, ends, request.timeout_ms)
+    wait = Wait(log_ends, unflushed) if ends else None
 
     pending: PendingDeletions = []
     steps = build_rows(
-        request.topics, lambda topic: topic.partitions, partial(delete_on_leader, ctx, pending, unflushed)
+        request.topics, lambda topic: topic.partitions, partial(delete_on_leader, ctx, pending, wait)
     )
     rows = await ctx.run_steps(steps)
     if pending:
@@ -68,16 +80,21 @@ async def handle(ctx: Context, request: DeleteRecordsRequest) -> DeleteRecordsRe
     return await ctx.maybe_offload(build_response, rows)
 
 
-def find_unflushed_ends(ctx: Context, request: DeleteRecordsRequest) -> Steps[dict[Partition, int]]:
-    """Return the offset up to which each partition must be flushed, if the request deletes unflushed records of it."""
+def find_unflushed_ends(
+    ctx: Context, request: DeleteRecordsRequest, log_ends: dict[Partition, int]
+) -> Steps[dict[Partition, int]]:
+    """Return the offset up to which each partition must be flushed, if the request deletes unflushed records of it.
+
+    `log_ends` receives the log end offsets of all partitions.
+    """
     ends = {}
     for topic in request.topics:
         for requested in topic.partitions:
             partition = ctx.broker.replicas.get(topic.name, requested.partition_index)
-            if partition is not None and partition.needs_flush:
-                log_end = partition.log_end_offset
+            if partition is not None:
+                log_end = log_ends[partition] = partition.log_end_offset
                 offset = log_end if requested.offset == HIGH_WATERMARK else requested.offset
-                if partition.high_watermark < offset <= log_end:
+                if partition.needs_flush and partition.high_watermark < offset <= log_end:
                     ends[partition] = offset
             yield
     return ends
@@ -125,7 +142,7 @@ def build_response(rows: Rows[DeleteRecordsTopic, DeleteRecordsPartitionResult])
 def delete_on_leader(
     ctx: Context,
     pending: PendingDeletions,
-    unflushed: Collection[Partition],
+    wait: Wait | None,
     topic: DeleteRecordsTopic,
     requested: DeleteRecordsPartition,
 ) -> DeleteRecordsPartitionResult:
@@ -137,12 +154,24 @@ def delete_on_leader(
                 ErrorCode.INVALID_TOPIC_EXCEPTION,
                 f"Cannot delete records of the internal topic {topic.name}.",
             )
-        offset = delete_records(partition, requested.offset, is_flush_late=partition in unflushed)
+        if wait is None:
+            offset = delete_records(partition, requested.offset)
+        else:
+            offset = delete_after_wait(partition, requested.offset, wait)
     except PARTITION_ERRORS as error:
         return error_row(error, topic, requested)
     row = DeleteRecordsPartitionResult(partition_index=requested.partition_index, low_watermark=offset)
     pending.append((row, partition, offset))
     return row
+
+
+def delete_after_wait(partition: Partition, before_offset: int, wait: Wait) -> int:
+    log_end = wait.log_ends.get(partition)
+    if log_end is None:
+        raise ApiError(ErrorCode.NOT_LEADER_OR_FOLLOWER, f"{partition} was created while the request waited")
+    if before_offset == HIGH_WATERMARK and log_end < partition.high_watermark:
+        before_offset = log_end
+    return delete_records(partition, before_offset, is_flush_late=partition in wait.unflushed)
 
 
 def error_row(

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import Any
 
 import pytest
 import trio
 
 from pykbroker.testing.simulated.disk import MemoryDisk
+from tests.support.world.client import batch_of
 from tests.support.world.cluster import UNLIMITED_RETENTION, Cluster
 from tests.support.world.decorators import on_cluster
 from wire.errors import ErrorCode
@@ -107,3 +109,26 @@ async def test_delete_records_completes_when_a_replica_outside_the_isr_dies(clus
         nursery.start_soon(kill_follower)
         row = await delete_before(cluster, 1, 20_000)
     assert (row.error_code, row.low_watermark) == (0, 1)
+
+
+@pytest.mark.parametrize("is_recreated", [False, True])
+@on_cluster(UNLIMITED_RETENTION, brokers=1)
+async def test_wait_for_a_flush_does_not_delete_newer_records(cluster, is_recreated):
+    for topic in "tu":
+        await cluster.create_topic(topic, replicas=1)
+        await cluster.produce(topic, b"old")
+    replicas = cluster.brokers[0].replicas
+    everything = [DeleteRecordsPartition(partition_index=0, offset=-1)]
+    topics = [DeleteRecordsTopic(name=topic, partitions=everything) for topic in "tu"]
+
+    async with trio.open_nursery() as nursery:
+        with replicas.flusher.paused(replicas.partition("u", 0)):
+            await cluster.send_batch(0, "u", batch_of(b"late"), acks=1)
+            nursery.start_soon(partial(cluster.request, 0, "DeleteRecords", timeout_ms=30_000, topics=topics))
+            await trio.sleep(1)
+            if is_recreated:
+                await cluster.delete_topic("t")
+                await trio.sleep(1)
+                await cluster.create_topic("t", replicas=1)
+            offset = await cluster.produce("t", b"new")
+    assert replicas.partition("t", 0).log_start_offset == offset
