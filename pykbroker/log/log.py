@@ -796,9 +796,10 @@ class Log:
         removed.reverse()  # The newest segment goes first (invariant 1).
         had_snapshots = self._snapshots.remove_after(offset)
         self._remove_segments(removed)
-        if (removed or had_snapshots) and offset < self.recovery_point:
+        has_marker = self.flush_state.link is not None
+        if (removed or had_snapshots or has_marker) and offset < self.recovery_point:
             # Otherwise a power cut could restore these files and keep the shortened segment. Recovery would not notice,
-            # because it scans nothing before the latest flushed snapshot.
+            # because it scans nothing before the latest flushed snapshot. A replay would report a loss.
             self.files.sync_directory(self.path)
 
         active = self.segments.active

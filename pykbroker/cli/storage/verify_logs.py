@@ -86,7 +86,7 @@ def verify_logs(
                 " replicas do not share them, repair it manually"
             )
     for path, problem in replayed.errors.items():
-        print_notice(f"The journal {printable_path(path)} cannot be replayed completely: {problem}")
+        print_notice(f"The journal in {printable_path(path)} cannot be replayed completely: {problem}")
     if mark_errors:
         raise StartError("; ".join(mark_errors), ExitCode.IOERR)
     if any(report.findings for report in reports):

@@ -386,12 +386,11 @@ class BrokerLogs:
 
     def set_aside(self, topic: str, partition: int, unique: bytes) -> list[tuple[str, str]]:
         """Close a log and rename it to -stray, using the random bytes `unique`. Return the (old, new) paths."""
-        log = self.get(topic, partition)
         moves = [(path, marked_path(path, unique, STRAY)) for path in self._forget((topic, partition))]
         for path, stray_path in moves:
             move_directory(self.files, path, stray_path)
-            if log is not None and log.flush_state.link is not None:
-                log.flush_state.link.directory = stray_path  # The journal's next checkpoint syncs it there.
+            for directory in self.dirs:
+                directory.journals.on_set_aside(path, stray_path)
         return moves
 
     def is_unused(self, key: TopicPartition) -> bool:

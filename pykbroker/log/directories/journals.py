@@ -2,19 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 
 from pykbroker.base.machine.files import Files
 from pykbroker.base.program_log import get_logger
 from pykbroker.log.checkpoints import META_PROPERTIES
-from pykbroker.log.directories.log_names import STRAY, parse_log_name
+from pykbroker.log.directories.log_names import DELETE, parse_log_name
 from pykbroker.log.directories.offset_checkpoints import OffsetCheckpointFile
 from pykbroker.log.flushing.flush import ForEach
-from pykbroker.log.flushing.journal_link import VOID_MARKER, read_marker, write_marker
-from pykbroker.log.journal.replay import JournalReplay, LogReplay, read_log_replay
+from pykbroker.log.flushing.journal_link import VOID_MARKER, Marker, read_marker, write_marker
+from pykbroker.log.journal.log_replay import LogReplay
+from pykbroker.log.journal.replay import JournalReplay
 from pykbroker.log.journal.ring import Journal
-from pykbroker.log.journal.rounds import list_journals
+from pykbroker.log.journal.rounds import list_journals, read_journals
 from pykbroker.log.log import Log
 from pykbroker.log.recovery.loader import RecoveryNeeded
 
@@ -38,64 +39,107 @@ class Journals:
         self._path = path
         self._recovery_points = recovery_points
         self.current: Journal | None = None
-        self._unfinished: list[str] = []  # the journals of earlier runs that some logs still need
+        self._neighbours: dict[str, Journals] = {}  # of all log directories, by their paths
+
+        # What the replay has left
+        self._is_unfinished = False  # Some logs still need the journals of earlier runs.
+        self._is_unread = False  # It is unknown which logs do.
         self._unfinished_names: set[str] = set()  # the logs that have entries in them
         self._failed_replays: dict[str, LogReplay] = {}  # by the path of the log
+        self._flushed_ends: dict[str, int] = {}  # by the path of a log that a damaged journal has restored
 
-    def replay(self, for_each: ForEach = for_each_in_turn) -> None:
-        """Replay the journals of earlier runs. Raise OSError if the directory cannot be listed."""
+    # Startup
+
+    def replay(self, neighbours: Sequence[Journals], for_each: ForEach = for_each_in_turn) -> None:
+        """Replay the journals of earlier runs. Raise OSError if the directory cannot be listed.
+
+        `neighbours` belong to all log directories, because an operator may have moved a log since the crash.
+        """
+        self._neighbours = {each._path: each for each in neighbours}
         paths = list_journals(self._files, self._path)
+        self._is_unfinished = bool(paths)
         if not paths:
             return
-        strays = [
-            name
-            for name, is_directory in self._files.listdir(self._path)
-            if is_directory and name.endswith(STRAY)
-        ]
-        marked_paths = []
-        for path in paths:
-            replay = JournalReplay(self._files, path)
-            is_finished = False
-            try:
-                replay.plan(strays)
-                if replay.damaged_rounds:
-                    _count_as_flushed(replay.logs, self._recovery_points)
-                is_finished = replay.run(for_each)
-            except OSError as error:
-                logger.error(
-                    "Cannot replay the journal %s: %s. The logs that need it stay offline", path, error
-                )
-            marked_paths += replay.marked_paths
-            if not is_finished:
-                self._unfinished.append(path)
-                self._unfinished_names |= replay.log_names
-                self._failed_replays |= {log.path: log for log in replay.logs if log.error is not None}
-        if not self._unfinished:
-            self._remove_markers(marked_paths)
 
-    def replay_before_opening(self, log_path: str, may_block: bool) -> None:
-        """Restore a log whose replay has failed, or that has failed while it was open.
+        listed = self._files.listdir(self._path)
+        names = [name for name, is_directory in listed if is_directory and not name.endswith(DELETE)]
+        try:
+            replay = JournalReplay(self._files, self._path, paths)
+            replay.find_logs(names, self._neighbours)
+            replay.report_damage()
+            self._count_as_flushed(replay.logs)
+            self._is_unfinished = not replay.run(for_each)
+        except OSError as error:
+            logger.error(
+                "Cannot replay the journal in %s: %s. The logs that need it stay offline", self._path, error
+            )
+            self._is_unread = True
+            return
+
+        self._unfinished_names = replay.log_names if self._is_unfinished else set()
+        for log in replay.logs:
+            if log.error is not None:
+                self._owner_of(log)._failed_replays[log.path] = log
+
+    def _owner_of(self, log: LogReplay) -> Journals:
+        return self._neighbours[log.path.rpartition("/")[0]]
+
+    def _count_as_flushed(self, logs: Iterable[LogReplay]) -> None:
+        """Raise the recovery points to the end of a damaged journal's entries, so that recovery keeps those after a hole."""
+        end_offsets = {}
+        for log in logs:
+            key = parse_log_name(log.path.rpartition("/")[2])
+            if log.allows_holes and key is not None:
+                self._owner_of(log)._flushed_ends[log.path] = log.end_offset
+                if self._owner_of(log) is self:
+                    end_offsets[key] = log.end_offset
+        if end_offsets:
+            with suppress(OSError):  # Only a second crash needs the checkpoint, and the disk may be full.
+                self._recovery_points.load()
+                self._recovery_points.raise_to(end_offsets)
+
+    # Opening, creating and renaming logs
+
+    def prepare_to_open(self, log_path: str, *, may_block: bool, had_clean_shutdown: bool) -> int:
+        """Restore a log that still needs a journal, and end the effect of its marker.
+
+        Return an offset up to which recovery must take the log for flushed, or 0.
 
         Raises:
             RecoveryNeeded: The log needs a replay, but `may_block` is false.
             OSError: The log must not be opened.
         """
-        if self.current is None and not self._unfinished:
-            return
-        marker = read_marker(self._files, log_path)
-        if marker is None or marker == VOID_MARKER:
-            return
-        if not may_block:
-            raise RecoveryNeeded(log_path)
+        has_journal = self.current is not None or self._is_unfinished or log_path in self._failed_replays
+        if not has_journal and not had_clean_shutdown:
+            self._remove_marker(log_path)
+        marker = read_marker(self._files, log_path) if has_journal else None
 
-        replay = self._failed_replays.get(log_path)
-        if replay is None or replay.marker != marker:
-            replay = read_log_replay(self._files, log_path, marker)
-        replay.run()
-        if (error := replay.error) is not None:
-            raise OSError(error.errno, f"cannot replay the journal: {error.strerror}", log_path)
-        self._failed_replays.pop(log_path, None)
-        replay.report_loss()
+        if marker is not None and marker != VOID_MARKER:
+            if not may_block:
+                raise RecoveryNeeded(log_path)
+            replay = self._replay_for(log_path, marker)
+            replay.run()
+            if (error := replay.error) is not None:
+                raise OSError(error.errno, f"cannot replay the journal: {error.strerror}", log_path)
+            self._failed_replays.pop(log_path, None)
+            replay.report_loss()
+            if replay.allows_holes:
+                self._flushed_ends[log_path] = replay.end_offset
+        return self._flushed_ends.pop(log_path, 0)
+
+    def _replay_for(self, log_path: str, marker: Marker) -> LogReplay:
+        failed = self._failed_replays.get(log_path)
+        if failed is not None and failed.marker == marker:
+            return failed
+
+        journal = self.current
+        has_failed_in_this_run = journal is not None and journal.has_link(marker.link_id)
+        was_not_reached = self._is_unread or log_path.rpartition("/")[2] in self._unfinished_names
+        if not has_failed_in_this_run and not was_not_reached:
+            return LogReplay(self._files, log_path, marker, ())
+        content = read_journals(self._files, list_journals(self._files, self._path))
+        entries = content.by_link.get(marker.link_id, [])
+        return LogReplay(self._files, log_path, marker, entries, allows_holes=content.damaged_rounds > 0)
 
     def disown_entries(self, log: Log) -> None:
         """Mark a new log whose name has had entries, so that a replay does not take it for another program's."""
@@ -104,18 +148,31 @@ class Journals:
             with suppress(OSError):  # After a crash, the former log's entries would be reported as lost.
                 write_marker(log.files, log.path, VOID_MARKER)
 
+    def on_set_aside(self, log_path: str, stray_path: str) -> None:
+        """Let the next checkpoint sync a log under its new name."""
+        if self.current is not None:
+            for link in self.current.logs:
+                if link.directory == log_path:
+                    link.directory = stray_path
+
+    # The journal of this run
+
     def create(self, journal_id: bytes) -> Journal:
         """Create the current journal in a worker thread, or raise OSError."""
-        self._files.size(f"{self._path}/{META_PROPERTIES}")  # This fails while the disk is not mounted.
+        self._check_mounted()
         self.current = Journal.create(self._files, self._path, journal_id)
         return self.current
 
     def remove_current(self) -> None:
-        """Delete the current journal, whose logs must all be synced. This may run in a worker thread."""
+        """Delete the current journal, whose logs must all be synced, or raise OSError. This may run in a worker thread."""
         assert self.current is not None
         self.current.close()
         self._files.unlink(self.current.path)
+        self._check_mounted()  # Otherwise the file may only seem to be gone.
         self.current = None
+
+    def _check_mounted(self) -> None:
+        self._files.size(f"{self._path}/{META_PROPERTIES}")
 
     def close(self, closed_logs: Iterable[Log]) -> bool:
         """Delete the journals and the markers after the logs were closed. Return False if a replay is still needed."""
@@ -128,32 +185,21 @@ class Journals:
                 return False
             self.remove_current()
 
-        if self._unfinished:
-            self._unfinished = []
-            self.replay()
-        if self._unfinished:
+        was_unfinished = self._is_unfinished
+        if was_unfinished:
+            self.replay([*self._neighbours.values()])
+        if self._is_unfinished:
             return False
-        self._remove_markers(log.path for log in closed_logs if log.flush_state.link is not None)
+        for log in closed_logs:
+            if was_unfinished or log.flush_state.link is not None:
+                self._remove_marker(log.path)
         return True
 
     def abandon(self) -> None:
         if self.current is not None:
             self.current.close()
 
-    def _remove_markers(self, log_paths: Iterable[str]) -> None:
-        for path in log_paths:
-            with suppress(OSError):  # Without its journal, a marker has no effect.
-                if (marker := read_marker(self._files, path)) is not None:
-                    self._files.unlink(f"{path}/{marker.name}")
-
-
-def _count_as_flushed(logs: Iterable[LogReplay], recovery_points: OffsetCheckpointFile) -> None:
-    """Raise the recovery points to the end of the entries, so that recovery keeps the records after a hole."""
-    recovery_points.load()
-    end_offsets = {}
-    for log in logs:
-        key = parse_log_name(log.path.rpartition("/")[2])
-        complete = [each for each in log.entries if each.end_position <= log.marker.limit]
-        if key is not None and complete:
-            end_offsets[key] = complete[-1].end_offset
-    recovery_points.raise_to(end_offsets)
+    def _remove_marker(self, log_path: str) -> None:
+        with suppress(OSError):  # Without its journal, a marker has no effect.
+            if (marker := read_marker(self._files, log_path)) is not None:
+                self._files.unlink(f"{log_path}/{marker.name}")

@@ -115,7 +115,7 @@ class LogManager(BrokerLogs):
                 raise failed[0]
             for directory in opened:
                 with start_errors(directory.path):
-                    directory.journals.replay(for_each)
+                    directory.journals.replay([each.journals for each in opened], for_each)
         except BaseException:
             for directory in opened:
                 directory.lock.release()

@@ -10,7 +10,7 @@ and PostgreSQL. The segments stay complete and in Kafka's format, and nothing bu
                   (log/flushing/journal_link.py)
     checkpoint    the flush of all logs that have entries, after which the space of those entries is free (ring.py)
     live          a round is live until a later one has declared its space free
-    replay        writing the live entries to their segments again, after a crash (replay.py)
+    replay        writing the live entries to their segments again, after a crash (replay.py, log_replay.py)
 
 One rule decides what a replay writes: **an entry is written only if its log has the marker with the entry's link ID, and
 only up to that marker's limit.** Whatever changes a segment other than by appending lowers the limit first:

@@ -125,6 +125,10 @@ class Journal:
         self.logs[link] = log
         self.log_names.add(log.name)
 
+    def has_link(self, link_id: bytes) -> bool:
+        """Return whether a link may still need its entries. This may be called in any thread."""
+        return any(link.marker.link_id == link_id for link in list(self.logs))
+
     def begin_round(self, entries: Sequence[JournalEntry]) -> Round:
         """Return the round for entries that fit into `room`, or for none if `has_undeclared_space`."""
         sequence, position = self._head
@@ -171,7 +175,7 @@ class Journal:
         """
         obsolete = []
         for link, log in logs.items():
-            if self._files.exists(link.marker_path):
+            if self._has_marker(link):
                 if log.failure is not None:
                     continue
                 with suppress(FileNotFoundError), closing(self._files.open(_segment_path(link))) as file:
@@ -189,6 +193,13 @@ class Journal:
         self._files.sync_directory(self.path.rpartition("/")[0])
         for link in obsolete:
             link.synced_position = link.journaled_position
+
+    def _has_marker(self, link: JournalLink) -> bool:
+        try:
+            self._files.size(link.marker_path)  # Unlike `exists`, this raises the errors of a failing disk.
+        except FileNotFoundError:
+            return False
+        return True
 
     def close(self) -> None:
         self._file.close()

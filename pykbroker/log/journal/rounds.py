@@ -14,7 +14,7 @@ could tear: the round with the highest sequence number says which ones are live.
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import closing
 from struct import Struct
 from typing import NamedTuple
@@ -42,9 +42,9 @@ class StoredRound(NamedTuple):
 
 
 class JournalContent(NamedTuple):
-    """The entries of a journal's live rounds in their order, and the number of live rounds that are damaged."""
+    """The live entries of each link by their position, and the number of live rounds that are damaged."""
 
-    entries: list[JournalEntry]
+    by_link: dict[bytes, list[JournalEntry]]
     damaged_rounds: int
 
 
@@ -71,18 +71,29 @@ def list_journals(files: Files, directory: str) -> list[str]:
     )
 
 
-def read_journal(files: Files, path: str) -> JournalContent:
+def read_journals(files: Files, paths: Iterable[str]) -> JournalContent:
+    """Read the journals of one log directory. A link can outlive a journal, so several may have its entries."""
+    by_link: dict[bytes, list[JournalEntry]] = {}
+    damaged_rounds = 0
+    for path in paths:
+        live = _read_live_rounds(files, path)
+        if live:
+            damaged_rounds += live[-1].sequence - live[-1].first_live + 1 - len(live)
+        for stored in live:
+            for entry in _decode_entries(stored.payload):
+                by_link.setdefault(entry.link_id, []).append(entry)
+
+    for entries in by_link.values():
+        entries.sort(key=lambda entry: entry.position)
+    return JournalContent(by_link, damaged_rounds)
+
+
+def _read_live_rounds(files: Files, path: str) -> list[StoredRound]:
     with closing(files.open(path, write=False)) as file:
         data = file.pread(file.size(), 0)
     journal_id = bytes.fromhex(path.rpartition("-")[2])
     rounds = sorted(_valid_rounds(memoryview(data), journal_id), key=lambda each: each.sequence)
-    if not rounds:
-        return JournalContent([], 0)
-
-    last = rounds[-1]
-    live = [each for each in rounds if each.sequence >= last.first_live]
-    entries = [entry for each in live for entry in _decode_entries(each.payload)]
-    return JournalContent(entries, damaged_rounds=last.sequence - last.first_live + 1 - len(live))
+    return [each for each in rounds if each.sequence >= rounds[-1].first_live]
 
 
 def _valid_rounds(data: memoryview, journal_id: bytes) -> Iterator[StoredRound]:

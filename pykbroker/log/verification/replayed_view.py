@@ -14,17 +14,19 @@ from typing import Any
 
 from pykbroker.base.machine.files import File, Files
 from pykbroker.base.text.words import pluralize
-from pykbroker.log.flushing.journal_link import read_marker
-from pykbroker.log.journal.replay import EntriesByLink, Write, segment_path, writes_of
-from pykbroker.log.journal.rounds import list_journals, read_journal
+from pykbroker.log.flushing.journal_link import JournalEntry, read_marker
+from pykbroker.log.journal.log_replay import Write, segment_path, writes_of
+from pykbroker.log.journal.rounds import list_journals, read_journals
 from pykbroker.log.segments.segment import LOG_SUFFIX
+
+EntriesByLink = dict[bytes, list[JournalEntry]]
 
 
 class ReplayedFiles:
     """A `Files` whose segments include the journals' entries.
 
     Attributes:
-        errors: What is wrong with each journal that cannot be replayed completely, by its path.
+        errors: Why a journal cannot be replayed completely, by its log directory.
     """
 
     def __init__(self, files: Files) -> None:
@@ -57,23 +59,20 @@ class ReplayedFiles:
         return list(writes_of(entries, marker.limit))
 
     def _read_journals(self, directory: str) -> EntriesByLink:
-        by_link: EntriesByLink = {}
-        for path in list_journals(self._files, directory):
-            try:
-                content = read_journal(self._files, path)
-                if content.damaged_rounds:  # A running broker may have reused their space during the read.
-                    content = read_journal(self._files, path)
-            except FileNotFoundError:
-                continue  # A running broker has flushed its entries.
-            except OSError as error:
-                self.errors[path] = str(error)
-                continue
-            if content.damaged_rounds:
-                damage = pluralize(content.damaged_rounds, "damaged write")
-                self.errors[path] = f"it has {damage}, so any log in its directory may lack its last records"
-            for entry in content.entries:
-                by_link.setdefault(entry.link_id, []).append(entry)
-        return by_link
+        try:
+            content = read_journals(self._files, list_journals(self._files, directory))
+            if content.damaged_rounds:  # A running broker may have reused their space during the read.
+                content = read_journals(self._files, list_journals(self._files, directory))
+        except FileNotFoundError:
+            return {}  # A running broker has flushed the entries.
+        except OSError as error:
+            self.errors[directory] = str(error)
+            return {}
+
+        if content.damaged_rounds:
+            damage = pluralize(content.damaged_rounds, "damaged write")
+            self.errors[directory] = f"it has {damage}, so any log there may lack its last records"
+        return content.by_link
 
 
 class ReplayedSegment:

@@ -101,7 +101,7 @@ class JournalWriter:
     def is_writing(self, log: Log) -> bool:
         return any(tail.log is log for tail in self._tails)
 
-    # Rounds
+    # Rounds. A waiting partition's log is in this directory, because no replay would find its entries otherwise.
 
     def offer(self, partition: Flushable) -> bool:
         """Let a partition wait for the next round, or return False if its log has to be flushed on its own."""
@@ -112,6 +112,9 @@ class JournalWriter:
         if self._tails:
             self._pacer.has_overlap = True
         return True
+
+    def withdraw(self, partition: Flushable) -> None:
+        self._waiting.pop(partition, None)
 
     def start_round(self) -> None:
         """Begin the next round or the pause before it, unless one of them is running."""

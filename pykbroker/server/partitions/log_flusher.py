@@ -121,6 +121,13 @@ class LogFlusher:
         partition.flush_status.error = None
         self.request(partition)
 
+    def on_log_replaced(self, partition: Flushable) -> None:
+        """Pass a partition's request on to the log directory of its new log. This calls nothing of the partition."""
+        for writer in self._writers.values():
+            writer.withdraw(partition)
+        if partition.flush_status.is_requested:
+            self._enqueue(partition)
+
     async def flush(self, partition: Flushable) -> None:
         """Sync the log's own files as far as it has been appended, or raise OSError. A cancellation ends only the wait."""
         call = FlushCall(partition.log.log_end_offset)

@@ -200,6 +200,7 @@ class Partition:
         self.log.invalidate_reads()
         log.version = self.log.version
         self.log = log
+        self.options.flusher.on_log_replaced(self)
         self.backlog.clear()
         self.backlog = self.options.backlogs.create_for_log(log.path)
         if self.is_leader:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from pykbroker.log.journal import replay
+from pykbroker.log.journal import log_replay
 from tests.programs.simulation.lone_leader.history import outcome
 from tests.support.world.cluster import NO_FLUSHES
 
@@ -21,6 +21,6 @@ def test_history_detects_a_leader_that_commits_unflushed_records(seeds):
 
 
 def test_history_detects_a_replay_that_writes_nothing(monkeypatch):
-    monkeypatch.setattr(replay, "writes_of", lambda entries, limit: ())
+    monkeypatch.setattr(log_replay, "writes_of", lambda entries, limit: ())
     failures = (outcome(seed).failure or "" for seed in range(1, 25, 2))
     assert any("is lost" in each or "OFFSET_OUT_OF_RANGE" in each for each in failures)

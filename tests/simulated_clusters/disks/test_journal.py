@@ -7,6 +7,7 @@ import errno
 import pytest
 import trio
 
+from pykbroker.config.paths import DataPaths
 from pykbroker.log.journal import ring
 from pykbroker.server.partitions import journal_writer
 from pykbroker.testing.simulated.disk import failure
@@ -15,6 +16,7 @@ from tests.support.world.client import batch_of
 from tests.support.world.cluster import UNLIMITED_RETENTION
 from tests.support.world.decorators import on_cluster
 from wire.errors import ErrorCode
+from wire.messages.alter_replica_log_dirs import AlterReplicaLogDir, AlterReplicaLogDirTopic
 
 PARTITIONS = 40
 JOURNAL_BYTES = 256 * 1024
@@ -172,3 +174,46 @@ async def test_hanging_round_is_reported_as_a_running_flush(cluster, monkeypatch
     [began_ms] = broker.replicas.flusher.running_since_ms().values()
     assert broker.clock.monotonic_ms() - began_ms > 4_000
     cluster.kill(0)
+
+
+@pytest.mark.parametrize("is_flushed_meanwhile", [False, True])
+@on_cluster(UNLIMITED_RETENTION, brokers=0)
+async def test_moved_log_leaves_the_journal_of_its_old_directory(cluster, monkeypatch, is_flushed_meanwhile):
+    monkeypatch.setattr(journal_writer, "MIN_SMALL_FLUSHES", 1)
+    cluster.paths = DataPaths(("/old", "/new"), "/data/zk")
+    await cluster.start(0)
+    broker = cluster.brokers[0]
+    flusher = broker.replicas.flusher
+    for topic in "tu":
+        broker.log_dirs.set_preferred_dir((topic, 0), broker.log_dirs.dirs[0])
+        await cluster.create_topic(topic, replicas=1)
+        for _ in range(3):
+            await cluster.produce(topic, b"v")
+
+    async def write_into_a_held_round(topic):
+        held = []
+        with monkeypatch.context() as patch:
+            patch.setattr(flusher, "start_work", lambda *arguments: held.append(arguments))
+            await cluster.send_batch(0, topic, batch_of(b"held"), acks=1)
+            await cluster.wait_until(lambda: bool(held))
+        return held[0]
+
+    old_round = await write_into_a_held_round("u")
+    await cluster.send_batch(0, "t", batch_of(b"waits"), acks=1)
+    partition = broker.replicas.partition("t", 0)
+    if is_flushed_meanwhile:
+        await partition.flush()
+    move = AlterReplicaLogDir(path="/new", topics=[AlterReplicaLogDirTopic(name="t", partitions=[0])])
+    await cluster.request(0, "AlterReplicaLogDirs", dirs=[move])
+    await cluster.wait_until(lambda: partition.log.path == "/new/t-0")
+    with trio.fail_after(20):
+        for _ in range(2):
+            await cluster.produce("t", b"v")
+
+    new_round = await write_into_a_held_round("t")
+    await cluster.send_batch(0, "t", batch_of(b"after the move"), acks=1)
+    for arguments in old_round, new_round:
+        flusher.start_work(*arguments)
+        await trio.sleep(1)
+    journals = [cluster.host(0).disk.read(each.journals.current.path) for each in broker.log_dirs.dirs]
+    assert [b"after the move" in each for each in journals] == [False, True]

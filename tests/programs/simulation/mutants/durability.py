@@ -21,7 +21,7 @@ BUGS = (
         "journal-skips-replay",
         (),
         "A startup deletes the journal without writing its entries.",
-        (Edit("pykbroker/log/journal/replay.py", "file.pwritev([data], len(data), position)", "pass"),),
+        (Edit("pykbroker/log/journal/log_replay.py", "file.pwritev([data], len(data), position)", "pass"),),
     ),
     Bug(
         "journal-skips-sync",

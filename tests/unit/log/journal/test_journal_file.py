@@ -6,7 +6,7 @@ import pytest
 
 from pykbroker.log.flushing.journal_link import JournalEntry, Marker
 from pykbroker.log.journal.ring import Journal
-from pykbroker.log.journal.rounds import BLOCK_BYTES, MAX_ENTRY_OVERHEAD, encode_round, read_journal
+from pykbroker.log.journal.rounds import BLOCK_BYTES, MAX_ENTRY_OVERHEAD, encode_round, read_journals
 from pykbroker.testing.simulated.disk import MemoryDisk
 from tests.support.seeds import seeded_random
 
@@ -24,13 +24,13 @@ STORED_ROUND = (
 def test_stored_format_is_stable():
     stored = bytes.fromhex(STORED_ROUND).ljust(BLOCK_BYTES, b"\0")
     assert encode_round(JOURNAL_ID, 7, 7, [ENTRY]) == stored
-    assert read_journal(MemoryDisk.from_contents({PATH: stored}), PATH) == ([ENTRY], 0)
+    assert read_journals(MemoryDisk.from_contents({PATH: stored}), [PATH]) == ({ENTRY.link_id: [ENTRY]}, 0)
     assert Marker(b"link-id!", 900).name == "09223372036854775807.journal-6c696e6b2d696421-900.cleaned"
 
 
 def test_record_that_looks_like_another_journals_round_is_ignored():
     content = encode_round(JOURNAL_ID, 0, 0, []) + encode_round(b"another!", 1, 0, [ENTRY])
-    assert read_journal(MemoryDisk.from_contents({PATH: content}), PATH) == ([], 0)
+    assert read_journals(MemoryDisk.from_contents({PATH: content}), [PATH]) == ({}, 0)
 
 
 @pytest.mark.parametrize(
@@ -68,14 +68,14 @@ def test_round_never_touches_a_block_of_a_live_one(seed):
         if not entries and not journal.has_undeclared_space:
             continue
 
-        before = read_journal(disk, PATH)
+        before = read_journals(disk, [PATH])
         written = journal.begin_round(entries)
         assert written.position % BLOCK_BYTES == len(written.data) % BLOCK_BYTES == 0
         written._replace(data=b"\xff" * len(written.data)).write()
-        assert read_journal(disk, PATH) == before
+        assert read_journals(disk, [PATH]) == before
         written.write()
         journal.end_round(written)
-        assert read_journal(disk, PATH).damaged_rounds == 0
+        assert read_journals(disk, [PATH]).damaged_rounds == 0
         count += len(entries)
     assert disk.size(PATH) == 12 * BLOCK_BYTES
     assert count > 40

@@ -17,6 +17,7 @@ from pykbroker.testing.simulated.disk import failure
 from tests.support.log.compacting import compact
 from tests.support.log.journaling import Journaling, append, values_after_start, values_of
 from tests.support.log.log_directories import SETTINGS, TOPIC_ID, recovered, start_log_manager
+from tests.support.seeds import seeded_random
 
 SEGMENT = f"/data/t-0/{0:020}.log"
 UNIQUE = b"\xab" * 16
@@ -71,7 +72,7 @@ def test_replay_rewrites_bytes_that_only_look_intact(disk, log):
     restarted = disk.after_kill()
     LogManager.open(restarted, ["/data"])
     restarted.sync_directory("/data")
-    assert not journal_files(restarted)
+    assert not [path for path in restarted.names if "pykbroker.journal" in path]
     assert values_after_start(restarted.after_crash()) == {"t": [b"first", b"a", b"b"]}
 
 
@@ -214,9 +215,9 @@ def test_damaged_round_is_reported_and_the_later_records_are_kept(disk, journali
     crashed.inode(journaling.journal.path).data[BLOCK_BYTES + 100] ^= 1
     LogManager.open(crashed, ["/data"]).abandon()
     assert "has 1 damaged write" in errors(caplog)[0]
-    assert journal_files(crashed) == [journaling.journal.path + ".kept"]
 
     log = start_log_manager(crashed).logs["t", 0]
+    assert journal_files(crashed) == [journaling.journal.path + ".kept"]
     assert (log.log_end_offset, log.damage.offsets) == (4, range(2, 3))
     assert log.read(3, 1000, 4).endswith(b"c\0")
 
@@ -322,3 +323,88 @@ def test_shutdown_with_a_failed_log_keeps_the_journal(disk, journaling, log):
     log.fail(failure(errno.EIO))
     assert journaling.manager.close()
     assert values_after_start(disk.after_crash()) == {"t": [b"first", b"a", b"b"]}
+
+
+def test_journal_is_not_forgotten_while_its_directory_is_missing(disk, journaling, log):
+    assert journaling.checkpoint()
+    journals = journaling.manager.dirs[0].journals
+    disk.rename("/data", "/away")
+    with pytest.raises(FileNotFoundError):
+        journals.remove_current()
+    assert journals.current is journaling.journal
+
+
+def test_link_is_replayed_from_all_journals(disk, journaling, log):
+    Journaling(journaling.manager).produce(log, b"c")
+    assert values_after_start(disk.after_crash()) == {"t": [b"first", b"a", b"b", b"c"]}
+
+
+@pytest.mark.parametrize("is_full", [False, True])
+def test_log_that_was_moved_by_hand_after_the_crash_is_restored(disk, log, is_full):
+    crashed = disk.after_crash()
+    crashed.rename("/data/t-0", "/other/t-0")
+    if is_full:
+        crashed.capacity = crashed.used_bytes
+        assert [*start_log_manager(crashed, "/data", "/other").offline] == [("t", 0)]
+        crashed = crashed.after_kill()
+        crashed.capacity = None
+    assert values_after_start(crashed, "/data", "/other") == {"t": [b"first", b"a", b"b"]}
+
+
+def test_intact_log_opens_on_a_full_copy_on_write_disk(disk, log):
+    def reject_writes(operation):
+        if operation == "write":
+            raise failure(errno.ENOSPC)
+
+    log.flush()
+    crashed = disk.after_crash()
+    crashed.before = reject_writes
+    assert values_after_start(crashed) == {"t": [b"first", b"a", b"b"]}
+
+
+def test_failed_log_that_is_set_aside_keeps_its_entries(disk, journaling, log):
+    log.fail(failure(errno.EIO))
+    journaling.manager.close_failed(("t", 0), log.failure)
+    [(_, stray_path)] = journaling.manager.set_aside("t", 0, UNIQUE)
+    assert not journaling.checkpoint()
+    crashed = disk.after_crash()
+    LogManager.open(crashed, ["/data"])
+    assert crashed.read(f"{stray_path}/{0:020}.log") == disk.read(f"{stray_path}/{0:020}.log")
+
+
+def test_marker_without_live_entries_is_removed_after_a_crash(disk, journaling, log):
+    assert journaling.checkpoint()
+    killed = disk.after_kill()
+    start_log_manager(killed)
+    assert not journal_files(killed)
+
+
+def test_damaged_journal_on_a_full_disk_keeps_the_later_records(disk, journaling, log, caplog):
+    journaling.produce(log, b"c")
+    crashed = disk.after_crash()
+    crashed.inode(journaling.journal.path).data[BLOCK_BYTES + 100] ^= 1
+    crashed.capacity = crashed.used_bytes
+    manager = start_log_manager(crashed)
+    assert "has 1 damaged write" in errors(caplog)[0]
+
+    crashed.capacity = None
+    log = recovered(manager, manager.create, "t", 0, TOPIC_ID, SETTINGS, 1000)
+    assert (log.log_end_offset, log.damage.offsets) == (4, range(2, 3))
+
+
+def test_damage_names_a_log_whose_only_entry_it_has_hit(disk, journaling, log, caplog):
+    journaling.produce(journaling.new_log("quiet"), b"lost")
+    journaling.produce(log, b"c")
+    crashed = disk.after_crash()
+    crashed.inode(journaling.journal.path).data[2 * BLOCK_BYTES + 100] ^= 1
+    LogManager.open(crashed, ["/data"])
+    assert errors(caplog)[0].endswith("may have lost acknowledged ones: quiet-0, t-0")
+
+
+def test_power_cut_after_a_truncation_of_flushed_records_reports_no_loss(disk, journaling, log, caplog):
+    assert journaling.checkpoint()
+    journaling.produce(log, b"c")
+    log.truncate_to(1)
+    for seed in range(20):
+        values_after_start(disk.after_crash(seeded_random(seed)))
+    assert not errors(caplog)
