@@ -240,6 +240,8 @@ def write_to_disk_cache(fds: Sequence[int], directories: Sequence[str]) -> None:
 
 def _sync_directory(path: str, sync: Callable[[int], object]) -> None:
     """Sync a directory, unless its file system cannot do that, as on shared folders. PostgreSQL ignores the same errors."""
+    if sys.platform == "win32":
+        return system.sync_directory(path)
     fd = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
         sync(fd)
@@ -476,8 +478,6 @@ class DiskFiles:
             return
 
     def sync_directory(self, path: str) -> None:
-        if sys.platform == "win32":
-            return system.sync_directory(path)
         _sync_directory(path, SYNC if sys.platform == "darwin" else os.fsync)
 
     def atomic_write(self, path: str, data: bytes, *, durable: bool = True) -> None:
