@@ -94,6 +94,13 @@ class Timer(NamedTuple):
     grace_ms: int = 0
 
 
+class BlockedTimer(NamedTuple):
+    """A timer that pauses while a request waits. Other clients than that request's depend on a shared one."""
+
+    key: Hashable
+    is_shared: bool
+
+
 class Producer(NamedTuple):
     """The ID and epoch of a transactional producer."""
 
@@ -239,8 +246,8 @@ class MachineWithSessions(Protocol):
     def on_committed(self) -> None:
         """Record that all records applied so far are committed."""
 
-    def blocked_timer_keys(self, commands: Iterable[Any], waited_ms: float) -> Iterable[Hashable]:
-        """Return the distinct keys of the timers that must not count the time for which these requests have waited."""
+    def blocked_timers(self, commands: Iterable[Any], waited_ms: float) -> Iterable[BlockedTimer]:
+        """Return the distinct timers that must not count the time for which these requests have waited."""
 
 
 S = TypeVar("S", bound=Hashable)

@@ -13,12 +13,13 @@ deletion and expiration. Kafka counterpart: GroupCoordinatorShard.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Hashable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from typing import Any
 
 from pykbroker.core.cluster.image import ClusterImage
 from pykbroker.core.coordinator_machine import (
     EXPIRE_KEY,
+    BlockedTimer,
     Decision,
     Expire,
     ImageChanged,
@@ -28,7 +29,7 @@ from pykbroker.core.coordinator_machine import (
     Timer,
 )
 from pykbroker.core.groups import offsets, records
-from pykbroker.core.groups.blocked_members import blocked_timer_keys
+from pykbroker.core.groups.blocked_members import blocked_timers
 from pykbroker.core.groups.classic.group import ClassicGroup
 from pykbroker.core.groups.classic.machine import ClassicGroupManager
 from pykbroker.core.groups.classic.member_sessions import heartbeat
@@ -241,14 +242,14 @@ class GroupMachine:
     def on_committed(self) -> None:
         self._uncommitted_group_ids.clear()
 
-    def blocked_timer_keys(self, commands: Iterable[Any], waited_ms: float) -> Iterator[Hashable]:
+    def blocked_timers(self, commands: Iterable[Any], waited_ms: float) -> Iterator[BlockedTimer]:
         by_group: dict[Group, list[CommandForGroup]] = {}
         for command in commands:
             group = self.groups.get(getattr(command, "group_id", ""))
             if group is not None:
                 by_group.setdefault(group, []).append(command)
         for group, waiting in by_group.items():
-            yield from blocked_timer_keys(group, waiting, waited_ms)
+            yield from blocked_timers(group, waiting, waited_ms)
 
     # --- offsets -----------------------------------------------------------------------------------------------------
 

@@ -28,6 +28,8 @@ from wire.errors import ErrorCode
 
 logger = get_logger(__name__)
 
+ALL_SHARDS_TIMEOUT_S = 15.0
+
 
 # If failures recur within this window, reloading is delayed, so that a full disk does not cause constant replays.
 FAILURE_WINDOW_S = 10.0
@@ -223,10 +225,13 @@ class Coordinator(Generic[Command, Record]):
 
         Raises:
             ApiError: NOT_COORDINATOR, or COORDINATOR_LOAD_IN_PROGRESS if a shard is still loading.
+                COORDINATOR_NOT_AVAILABLE after ALL_SHARDS_TIMEOUT_S, because the disk of any shard may hang.
         """
         shards = [shard for _, shard in sorted(self._shards.items()) if shard.state is not ShardState.CLOSED]
         pendings = [shard.post(command) for shard in shards]
-        return [pending.result if pending.is_done else await pending.wait() for pending in pendings]
+        with trio.move_on_after(ALL_SHARDS_TIMEOUT_S):
+            return [pending.result if pending.is_done else await pending.wait() for pending in pendings]
+        raise ApiError(ErrorCode.COORDINATOR_NOT_AVAILABLE, "a coordinator is waiting for its disk")
 
     def postpone_timers(self, seconds: float, matches: Callable[[object], bool]) -> None:
         """Delay the timers whose command matches, so that they do not fire when a test advances the clock."""

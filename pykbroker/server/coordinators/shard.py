@@ -685,8 +685,8 @@ class Shard(Generic[Command, MachineRecord]):
             return
         waiting = self._waiting
         commands = [waiting[ticket].command for ticket in self._blocked_tickets() if ticket in waiting]
-        for key in self._sessions.blocked_timer_keys(commands, waited_s * 1000):
-            self._timers.extend(key, waited_s)
+        for key, is_shared in self._sessions.blocked_timers(commands, waited_s * 1000):
+            self._timers.extend(key, waited_s, cause=self._applied_end_offset if is_shared else None)
 
     def _fail_waiting_requests(self) -> None:
         timeout_error = ApiError(

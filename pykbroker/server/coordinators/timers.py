@@ -13,16 +13,18 @@ from typing import Generic, TypeVar
 Command = TypeVar("Command")
 
 OVERDUE_S = 0.25  # A timer that is noticed this late shows that its owner was blocked.
+MAX_CAUSES = 2  # A request waits for the commit that is under way, and then for its own.
 
 
 class _Entry(Generic[Command]):
     """One timer. It is due at `at`, and ordered in the heap by `queued_at`. `command` is None once it is cancelled."""
 
-    __slots__ = ("at", "command", "grace_s", "key", "queued_at")
+    __slots__ = ("at", "causes", "command", "grace_s", "key", "queued_at")
 
     def __init__(self, key: Hashable, at: float, command: Command, grace_s: float) -> None:
         self.key = key
         self.grace_s = grace_s
+        self.causes: tuple[int, ...] = ()  # of its extensions
         self.at = self.queued_at = at
         self.command: Command | None = command
 
@@ -52,6 +54,7 @@ class Timers(Generic[Command]):
                 entry.at = at
                 entry.command = command
                 entry.grace_s = grace_s
+                entry.causes = ()
                 return
             entry.command = None
         entry = self._entries[key] = _Entry(key, at, command, grace_s)
@@ -69,11 +72,16 @@ class Timers(Generic[Command]):
         self._entries.clear()
         self._heap.clear()
 
-    def extend(self, key: Hashable, seconds: float) -> None:
-        """Delay the key's timer, if it has one."""
+    def extend(self, key: Hashable, seconds: float, cause: int | None = None) -> None:
+        """Delay the key's timer, if it has one. Until it is set again, only MAX_CAUSES different causes can delay it."""
         entry = self._entries.get(key)
-        if entry is not None:
-            entry.at += seconds
+        if entry is None:
+            return
+        if cause is not None and cause not in entry.causes:
+            if len(entry.causes) == MAX_CAUSES:
+                return
+            entry.causes += (cause,)
+        entry.at += seconds
 
     def postpone(self, seconds: float, matches: Callable[[Command], bool]) -> None:
         """Prepare for a jump of the clock: delay the matching timers, and let the others fire without a grace period."""

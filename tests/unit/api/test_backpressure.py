@@ -19,6 +19,7 @@ from pykbroker.testing.simulated.world import MemoryWorld
 from tests.support.seeds import SEED
 from tests.support.world.broker import running_broker
 from tests.support.world.client import batch_of, connect, new_topic, send_batch, topic_data
+from wire.errors import ErrorCode
 from wire.messages.alter_replica_log_dirs import AlterReplicaLogDir, AlterReplicaLogDirTopic
 from wire.messages.offset_commit import OffsetCommitRequestPartition, OffsetCommitRequestTopic
 
@@ -263,3 +264,17 @@ def test_moved_log_is_counted_in_its_new_directory():
         assert (source.byte_count, target.byte_count) == (0, len(LARGE_BATCH))
 
     run(scenario, log_dir_count=2)
+
+
+def test_list_groups_fails_while_a_commit_hangs():
+    async def scenario(stage):
+        await commit(stage.client)
+        stage.latency_s = 900
+        with trio.move_on_after(1):
+            await commit(stage.client)
+        with trio.fail_after(30):
+            response = await (await stage.connect()).request("ListGroups", 4)
+        assert response.error_code == ErrorCode.COORDINATOR_NOT_AVAILABLE
+        stage.latency_s = 0
+
+    run(scenario)

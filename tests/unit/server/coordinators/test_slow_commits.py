@@ -280,3 +280,23 @@ async def test_heartbeat_that_arrived_while_the_event_loop_was_blocked_keeps_the
             assert error_of(member.heartbeat().result) is ErrorCode.NONE
         await trio.sleep(2)
         assert member.is_in_group == is_alive
+
+
+async def test_lag_monitor_does_not_keep_a_dead_member_while_the_disk_is_slow(autojump_clock):
+    async with member_of("classic") as dead:
+        harness = dead.harness
+        with trio.fail_after(SESSION_S + 10):
+            while "g" in harness.machine.groups and dead.is_in_group:
+                harness.shard.post(OTHER_COMMIT)
+                harness.shard.post(FetchOffsets("g", None))
+                await flush_after(harness, 1.2)
+
+
+async def test_committing_member_does_not_suspend_the_rebalance_timeout(autojump_clock):
+    async with member_of("classic") as member:
+        harness = member.harness
+        join = harness.shard.post(Member(harness, "classic", "b").join_command())
+        with trio.fail_after(70):
+            while not join.is_done:
+                member.commit()
+                await flush_after(harness, 1.2)
