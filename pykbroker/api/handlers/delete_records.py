@@ -17,6 +17,7 @@ Kafka counterpart: ReplicaManager.deleteRecords and DelayedDeleteRecords.
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping
+from contextlib import suppress
 from functools import partial
 from typing import NamedTuple
 
@@ -90,8 +91,8 @@ def find_unflushed_ends(
     ends = {}
     for topic in request.topics:
         for requested in topic.partitions:
-            partition = ctx.broker.replicas.get(topic.name, requested.partition_index)
-            if partition is not None:
+            with suppress(*PARTITION_ERRORS):  # The deletion reports them.
+                partition = ctx.broker.replicas.partition(topic.name, requested.partition_index)
                 log_end = log_ends[partition] = partition.log_end_offset
                 offset = log_end if requested.offset == HIGH_WATERMARK else requested.offset
                 if partition.needs_flush and partition.high_watermark < offset <= log_end:
@@ -169,6 +170,10 @@ def delete_after_wait(partition: Partition, before_offset: int, wait: Wait) -> i
     log_end = wait.log_ends.get(partition)
     if log_end is None:
         raise ApiError(ErrorCode.NOT_LEADER_OR_FOLLOWER, f"{partition} was created while the request waited")
+    if before_offset > log_end:
+        raise ApiError(
+            ErrorCode.OFFSET_OUT_OF_RANGE, f"{partition} ended at {log_end} when the request arrived"
+        )
     if before_offset == HIGH_WATERMARK and log_end < partition.high_watermark:
         before_offset = log_end
     return delete_records(partition, before_offset, is_flush_late=partition in wait.unflushed)

@@ -132,3 +132,29 @@ async def test_wait_for_a_flush_does_not_delete_newer_records(cluster, is_recrea
                 await cluster.create_topic("t", replicas=1)
             offset = await cluster.produce("t", b"new")
     assert replicas.partition("t", 0).log_start_offset == offset
+
+
+@pytest.mark.parametrize(("offset", "error"), [(-1, ErrorCode.NONE), (1, ErrorCode.OFFSET_OUT_OF_RANGE)])
+@on_cluster(UNLIMITED_RETENTION, brokers=1)
+async def test_wait_for_a_flush_does_not_change_the_result_of_an_unused_partition(cluster, offset, error):
+    for topic in "tu":
+        await cluster.create_topic(topic, replicas=1)
+    await cluster.produce("u", b"old")
+    replicas = cluster.brokers[0].replicas
+    topics = [
+        DeleteRecordsTopic(name=name, partitions=[DeleteRecordsPartition(partition_index=0, offset=before)])
+        for name, before in (("t", offset), ("u", -1))
+    ]
+
+    async def write_during_the_wait(task_status):
+        with replicas.flusher.paused(replicas.partition("u", 0)):
+            await cluster.send_batch(0, "u", batch_of(b"late"), acks=1)
+            task_status.started()
+            await trio.sleep(1)
+            await cluster.produce("t", b"new")
+
+    async with trio.open_nursery() as nursery:
+        await nursery.start(write_during_the_wait)
+        response = await cluster.request(0, "DeleteRecords", timeout_ms=30_000, topics=topics)
+    assert [topic.partitions[0].error_code for topic in response.topics] == [error, 0]
+    assert replicas.partition("t", 0).log_start_offset == 0
