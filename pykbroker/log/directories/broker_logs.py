@@ -206,6 +206,7 @@ class BrokerLogs:
         log.cleaned_upto = directory.checkpoints.cleaned_upto.offsets.get(key, 0)
         directory.logs[key] = self.logs[key] = log
         del self.deferred[key]
+        directory.journals.forget_replay(path)
         directory.starts_at_shutdown.pop(key, None)
 
     def adopt_copies(self) -> Iterator[None]:
@@ -418,6 +419,7 @@ class BrokerLogs:
         self.offline.pop(key, None)
         for directory in self.dirs:
             directory.starts_at_shutdown.pop(key, None)
+            directory.journals.forget_replay(log_path(directory, key))
         log = self.logs.pop(key, None)
         if log is None:
             return [log_path(directory, key) for directory in self._locations(key)]

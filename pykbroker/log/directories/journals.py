@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 
 from pykbroker.base.machine.files import Files
+from pykbroker.base.partition_ids import TopicPartition
 from pykbroker.base.program_log import get_logger
 from pykbroker.log.checkpoints import META_PROPERTIES
 from pykbroker.log.directories.log_names import DELETE, parse_log_name
@@ -46,6 +47,7 @@ class Journals:
         self._is_unread = False  # It is unknown which logs do.
         self._unfinished_names: set[str] = set()  # the logs that have entries in them
         self._failed_replays: dict[str, LogReplay] = {}  # by the path of the log
+        self._has_late_loss = False  # A later attempt of those replays has found a loss.
         self._flushed_ends: dict[str, int] = {}  # by the path of a log that a damaged journal has restored
 
     # Startup
@@ -68,7 +70,7 @@ class Journals:
             replay.find_logs(names, self._neighbours)
             replay.report_damage()
             self._count_as_flushed(replay.logs)
-            self._is_unfinished = not replay.run(for_each)
+            self._is_unfinished = not replay.run(for_each, keeps_journals=self._has_late_loss)
         except OSError as error:
             logger.error(
                 "Cannot replay the journal in %s: %s. The logs that need it stay offline", self._path, error
@@ -86,17 +88,18 @@ class Journals:
 
     def _count_as_flushed(self, logs: Iterable[LogReplay]) -> None:
         """Raise the recovery points to the end of a damaged journal's entries, so that recovery keeps those after a hole."""
-        end_offsets = {}
+        end_offsets: dict[Journals, dict[TopicPartition, int]] = {}
         for log in logs:
             key = parse_log_name(log.path.rpartition("/")[2])
             if log.allows_holes and key is not None:
-                self._owner_of(log)._flushed_ends[log.path] = log.end_offset
-                if self._owner_of(log) is self:
-                    end_offsets[key] = log.end_offset
-        if end_offsets:
-            with suppress(OSError):  # Only a second crash needs the checkpoint, and the disk may be full.
-                self._recovery_points.load()
-                self._recovery_points.raise_to(end_offsets)
+                owner = self._owner_of(log)
+                owner._flushed_ends[log.path] = log.end_offset
+                end_offsets.setdefault(owner, {})[key] = log.end_offset
+
+        for owner, offsets in end_offsets.items():
+            with suppress(OSError):  # Only another startup needs the checkpoint, and the disk may be full.
+                owner._recovery_points.load()
+                owner._recovery_points.raise_to(offsets)
 
     # Opening, creating and renaming logs
 
@@ -109,7 +112,9 @@ class Journals:
             RecoveryNeeded: The log needs a replay, but `may_block` is false.
             OSError: The log must not be opened.
         """
-        has_journal = self.current is not None or self._is_unfinished or log_path in self._failed_replays
+        has_journal = self.current is not None or any(
+            each._is_unfinished for each in self._neighbours.values()
+        )
         if not has_journal and not had_clean_shutdown:
             self._remove_marker(log_path)
         marker = read_marker(self._files, log_path) if has_journal else None
@@ -123,21 +128,37 @@ class Journals:
                 raise OSError(error.errno, f"cannot replay the journal: {error.strerror}", log_path)
             self._failed_replays.pop(log_path, None)
             replay.report_loss()
+            if replay.lost:
+                for neighbour in self._neighbours.values():
+                    neighbour._has_late_loss |= neighbour._may_have_entries(log_path)
             if replay.allows_holes:
                 self._flushed_ends[log_path] = replay.end_offset
-        return self._flushed_ends.pop(log_path, 0)
+        return self._flushed_ends.get(log_path, 0)
+
+    def forget_replay(self, log_path: str) -> None:
+        """Record that a log is open or gone, so that nothing of its replay applies to a later one."""
+        self._flushed_ends.pop(log_path, None)
+        self._failed_replays.pop(log_path, None)
+
+    def _may_have_entries(self, log_path: str) -> bool:
+        """Return whether the journals of earlier runs may have entries of a log, in whichever directory it is now.
+
+        An unreadable journal holds up only the logs in its own directory, so that one failing disk does not stop others.
+        """
+        directory, _, name = log_path.rpartition("/")
+        return name in self._unfinished_names or (self._is_unread and directory == self._path)
 
     def _replay_for(self, log_path: str, marker: Marker) -> LogReplay:
         failed = self._failed_replays.get(log_path)
         if failed is not None and failed.marker == marker:
             return failed
 
+        directories = {path for path, each in self._neighbours.items() if each._may_have_entries(log_path)}
         journal = self.current
-        has_failed_in_this_run = journal is not None and journal.has_link(marker.link_id)
-        was_not_reached = self._is_unread or log_path.rpartition("/")[2] in self._unfinished_names
-        if not has_failed_in_this_run and not was_not_reached:
-            return LogReplay(self._files, log_path, marker, ())
-        content = read_journals(self._files, list_journals(self._files, self._path))
+        if journal is not None and journal.has_link(marker.link_id):  # The log has failed in this run.
+            directories.add(self._path)
+        paths = [path for directory in sorted(directories) for path in list_journals(self._files, directory)]
+        content = read_journals(self._files, paths)
         entries = content.by_link.get(marker.link_id, [])
         return LogReplay(self._files, log_path, marker, entries, allows_holes=content.damaged_rounds > 0)
 

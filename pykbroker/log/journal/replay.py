@@ -79,6 +79,7 @@ class JournalReplay:
         for directory in log_directories:
             with suppress(OSError):  # Usually the log was deleted.
                 if (marker := read_marker(self._files, f"{directory}/{name}")) is not None:
+                    self._linked_names.append(name)
                     self._add_log(f"{directory}/{name}", marker)
 
     def _add_log(self, path: str, marker: Marker) -> None:
@@ -97,7 +98,7 @@ class JournalReplay:
                 ", ".join(self._linked_names) or "none",
             )
 
-    def run(self, for_each: ForEach) -> bool:
+    def run(self, for_each: ForEach, keeps_journals: bool) -> bool:
         """Replay the logs that were found, and return whether the journals are gone. Otherwise some logs still need them."""
         for_each(LogReplay.run, self.logs)
         has_loss = self._report_losses()
@@ -119,7 +120,7 @@ class JournalReplay:
             return False
 
         for path in self._paths:
-            if has_loss or self._damaged_rounds:
+            if has_loss or self._damaged_rounds or keeps_journals:
                 self._files.rename(path, path + KEPT_SUFFIX)
                 logger.warning("Keeping the journal as %s. Remove it if it is not needed", path + KEPT_SUFFIX)
             else:

@@ -408,3 +408,23 @@ def test_power_cut_after_a_truncation_of_flushed_records_reports_no_loss(disk, j
     for seed in range(20):
         values_after_start(disk.after_crash(seeded_random(seed)))
     assert not errors(caplog)
+
+
+def test_offline_log_that_is_moved_while_the_broker_runs_is_restored(disk, log):
+    crashed = disk.after_crash()
+    crashed.capacity = crashed.used_bytes
+    manager = start_log_manager(crashed, "/data", "/other")
+    crashed.capacity = None
+    crashed.rename("/data/t-0", "/other/t-0")
+    log = recovered(manager, manager.create, "t", 0, TOPIC_ID, SETTINGS, 1000)
+    assert values_of(log) == [b"first", b"a", b"b"]
+
+
+def test_moved_log_keeps_the_records_after_a_damaged_round_through_a_restart(disk, journaling, log):
+    journaling.produce(log, b"c")
+    crashed = disk.after_crash()
+    crashed.inode(journaling.journal.path).data[BLOCK_BYTES + 100] ^= 1
+    crashed.rename("/data/t-0", "/other/t-0")
+    LogManager.open(crashed, ["/data", "/other"]).abandon()
+    log = start_log_manager(crashed, "/data", "/other").logs["t", 0]
+    assert (log.log_end_offset, log.damage.offsets) == (4, range(2, 3))
