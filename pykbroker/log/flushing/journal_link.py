@@ -1,7 +1,7 @@
 """What connects one segment file of a log with the journal's entries. log/journal describes the rules.
 
 The marker is the empty file `09223372036854775807.journal-<link ID>-<limit>.cleaned`. A log has at most one, and every
-change is a rename, which needs no free space.
+change is a rename.
 
 The name makes Apache Kafka and older releases take the marker for the leftover of a compaction, which they delete before
 they change the log. They then discard the swap files from that offset on, so it is the largest one.
@@ -13,6 +13,7 @@ import re
 from collections.abc import Iterable
 from typing import NamedTuple
 
+from pykbroker.base.machine.dropped_writes import OUT_OF_SPACE
 from pykbroker.base.machine.files import Files
 from pykbroker.log.segments.segment import LogSegment, offset_name
 from pykbroker.log.segments.segment_swap import CLEANED_SUFFIX
@@ -54,8 +55,14 @@ def write_marker(files: Files, directory: str, marker: Marker) -> None:
     former = read_marker(files, directory)
     if former is None:
         files.open(f"{directory}/{marker.name}", create=True).close()
-    else:
+        return
+    try:
         files.rename(f"{directory}/{former.name}", f"{directory}/{marker.name}")
+    except OSError as error:
+        if error.errno not in OUT_OF_SPACE or marker.limit:
+            raise
+        # XFS needs space even for a rename. No marker forbids a replay too, but a crash may then report a false loss.
+        files.unlink(f"{directory}/{former.name}")
 
 
 class JournalEntry(NamedTuple):
@@ -122,6 +129,8 @@ class JournalLink:
     def limit_to(self, position: int) -> None:
         """Forbid a replay from `position` on, and any further entry. Call this before the segment is changed there."""
         self.is_open = False
+        if self.is_synced:
+            position = 0  # No entry is needed, and this limit can be set on a full disk.
         if position < self.marker.limit:
             marker = self.marker._replace(limit=position)
             write_marker(self._files, self.directory, marker)

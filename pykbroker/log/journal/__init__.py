@@ -33,7 +33,8 @@ Invariants:
 5. A replay only writes, also over bytes that look intact, because they may be the remains of a failed flush. It can be
    repeated, so it survives a second crash.
 6. No log is opened while a journal may restore bytes to it. The replay syncs the segment and then sets the limit to 0.
-7. This broker removes a marker only after the journal that names it. A log without one was opened by another program.
+7. This broker removes a marker only after the journal that names it, unless a full disk forces it to. So a log without one
+   was opened by another program.
 8. A journal serves one run of the broker. It is deleted when all its entries are flushed or replayed, so a clean shutdown
    leaves none, and deleted records do not linger in it.
 

@@ -103,11 +103,13 @@ class JournalReplay:
         for_each(LogReplay.run, self.logs)
         has_loss = self._report_losses()
         failed = [log for log in self.logs if log.error is not None]
-        for log in failed:
+        if failed:
             logger.error(
-                "Cannot replay the journal into %s: %s. That log stays offline until this succeeds, so do not remove %s",
-                log.path,
-                log.error,
+                "Cannot replay the journal into %s, such as %s: %s. Each stays offline until its replay succeeds, so do not"
+                " remove %s",
+                pluralize(len(failed), "log"),
+                failed[0].path,
+                failed[0].error,
                 ", ".join(self._paths),
             )
         if len(self.logs) > len(failed):

@@ -428,3 +428,17 @@ def test_moved_log_keeps_the_records_after_a_damaged_round_through_a_restart(dis
     LogManager.open(crashed, ["/data", "/other"]).abandon()
     log = start_log_manager(crashed, "/data", "/other").logs["t", 0]
     assert (log.log_end_offset, log.damage.offsets) == (4, range(2, 3))
+
+
+def test_replay_succeeds_on_a_disk_that_is_too_full_for_a_rename(disk, log):
+    crashed = disk.after_crash()
+    crashed.renames_left = 0
+    assert values_after_start(crashed) == {"t": [b"first", b"a", b"b"]}
+    assert not journal_files(crashed)
+
+
+def test_flushed_log_is_truncated_on_a_disk_that_is_too_full_for_a_rename(disk, log):
+    log.flush()
+    disk.renames_left = 0
+    log.truncate_to(2)
+    assert values_after_start(disk.after_kill()) == {"t": [b"first", b"a"]}
