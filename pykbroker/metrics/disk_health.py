@@ -10,6 +10,7 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
 from pykbroker.metrics.exposition import Family, gauge, labels
+from zk.disk_reserve import OUT_OF_SPACE
 
 if TYPE_CHECKING:
     from pykbroker.api.services import Services
@@ -50,9 +51,12 @@ def failed_log_problems(broker: Services) -> list[str]:
     if not failed:
         return []
     topic, index = min(failed)
+    remedy = "repair the disk, and then restart the broker"
+    if failed[topic, index].errno in OUT_OF_SPACE and (topic, index) in broker.log_dirs.offline:
+        remedy = "free some space"  # The broker keeps trying to open the log.
     return [
         f"logs of this broker that reject writes: {len(failed)}, such as {topic}-{index} ({failed[topic, index]});"
-        " repair the disk, and then restart the broker"
+        f" {remedy}"
     ]
 
 

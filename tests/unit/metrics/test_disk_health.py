@@ -112,3 +112,12 @@ async def test_hanging_flush_fails_health_and_in_sync_but_a_slow_one_does_not(wo
         assert running_s > HANG_S
         assert await failing_probes(world) == {}
         assert await metric(world, FLUSH_RUNNING, path="/data/log") == 0
+
+
+@in_world()
+async def test_log_that_cannot_be_opened_on_a_full_disk_needs_no_restart(world: MemoryWorld) -> None:
+    async with running_broker(world.host("b0"), METRICS_PORT) as broker, await connect(world, "b0") as client:
+        await create_topic(client, "orders")
+        await produce(client, "orders", b"one")
+        broker.log_dirs.offline["orders", 0] = failure(errno.ENOSPC)
+        assert (await failing_probes(world))["/health"].endswith("; free some space")
