@@ -143,7 +143,7 @@ class Journals:
     def _may_have_entries(self, log_path: str) -> bool:
         """Return whether the journals of earlier runs may have entries of a log, in whichever directory it is now.
 
-        An unreadable journal holds up only the logs in its own directory, so that one failing disk does not stop others.
+        An unreadable journal blocks only the logs in its own directory, so that one failing disk does not stop others.
         """
         directory, _, name = log_path.rpartition("/")
         return name in self._unfinished_names or (self._is_unread and directory == self._path)

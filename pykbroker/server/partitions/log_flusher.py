@@ -261,7 +261,7 @@ class LogFlusher:
         flush = Flush(partition, log, log.log_end_offset, status.calls)
         status.calls = []
         status.last_flush_ms = self._clock.monotonic_ms()
-        # Before clients are served, recovery flushes every log once.
+        # The flushes of a recovery precede the poller, and do not show that clients need a journal.
         if self._poller is not None and not flush.calls:
             self._writer_of(log).prepare_flush(log, len(self._queue))
 
