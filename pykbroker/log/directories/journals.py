@@ -143,10 +143,14 @@ class Journals:
     def _may_have_entries(self, log_path: str) -> bool:
         """Return whether the journals of earlier runs may have entries of a log, in whichever directory it is now.
 
-        An unreadable journal blocks only the logs in its own directory, so that one failing disk does not stop others.
+        An unreadable journal blocks the logs of another directory only if that directory's checkpoint lacks them, as
+        after a manual move. So one failing disk does not stop the others.
         """
         directory, _, name = log_path.rpartition("/")
-        return name in self._unfinished_names or (self._is_unread and directory == self._path)
+        if not self._is_unread:
+            return name in self._unfinished_names
+        checkpointed = self._neighbours[directory]._recovery_points.offsets
+        return directory == self._path or parse_log_name(name) not in checkpointed
 
     def _replay_for(self, log_path: str, marker: Marker) -> LogReplay:
         failed = self._failed_replays.get(log_path)

@@ -71,7 +71,8 @@ class LogReplay:
         """Restore the segment and void the marker, or set `error`."""
         try:
             self._restore_segment()
-            write_marker(self.files, self.path, VOID_MARKER)
+            # A log with a hole needs its raised recovery point, which a disk that is this full cannot store.
+            write_marker(self.files, self.path, VOID_MARKER, may_remove=not self.allows_holes)
             self.error = None
         except OSError as error:
             self.error = error

@@ -77,10 +77,17 @@ class JournalReplay:
 
     def _find_moved_log(self, name: str, log_directories: Iterable[str]) -> None:
         for directory in log_directories:
-            with suppress(OSError):  # Usually the log was deleted.
-                if (marker := read_marker(self._files, f"{directory}/{name}")) is not None:
-                    self._linked_names.append(name)
-                    self._add_log(f"{directory}/{name}", marker)
+            path = f"{directory}/{name}"
+            try:
+                marker = read_marker(self._files, path)
+            except OSError as error:
+                self._has_unreadable_log |= not isinstance(error, FileNotFoundError) or self._files.exists(
+                    path
+                )
+                continue
+            if marker is not None:
+                self._linked_names.append(name)
+                self._add_log(path, marker)
 
     def _add_log(self, path: str, marker: Marker) -> None:
         if entries := self._by_link.get(marker.link_id):

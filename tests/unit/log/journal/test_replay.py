@@ -442,3 +442,32 @@ def test_flushed_log_is_truncated_on_a_disk_that_is_too_full_for_a_rename(disk, 
     disk.renames_left = 0
     log.truncate_to(2)
     assert values_after_start(disk.after_kill()) == {"t": [b"first", b"a"]}
+
+
+def test_log_with_a_hole_keeps_its_later_records_through_restarts_on_a_full_disk(disk, journaling, log):
+    journaling.produce(log, b"c")
+    crashed = disk.after_crash()
+    crashed.inode(journaling.journal.path).data[BLOCK_BYTES + 100] ^= 1
+    crashed.renames_left = 0
+    assert [*start_log_manager(crashed).offline] == [("t", 0)]
+    log = start_log_manager(crashed.after_kill()).logs["t", 0]
+    assert (log.log_end_offset, log.damage.offsets) == (4, range(2, 3))
+
+
+@pytest.mark.parametrize(
+    ("method", "prefix"), [("open", "/data/pykbroker.journal"), ("listdir", "/other/t-0")]
+)
+def test_moved_log_is_restored_after_a_startup_with_a_read_error(disk, log, monkeypatch, method, prefix):
+    crashed = disk.after_crash()
+    crashed.rename("/data/t-0", "/other/t-0")
+    call = getattr(crashed, method)
+
+    def fail_for_prefix(path, **options):
+        if path.startswith(prefix):
+            raise failure(errno.EIO, path)
+        return call(path, **options)
+
+    with monkeypatch.context() as patch:
+        patch.setattr(crashed, method, fail_for_prefix)
+        assert [*start_log_manager(crashed, "/data", "/other").offline] == [("t", 0)]
+    assert values_after_start(crashed.after_kill(), "/data", "/other") == {"t": [b"first", b"a", b"b"]}
