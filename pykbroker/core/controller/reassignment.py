@@ -201,6 +201,22 @@ def maybe_complete_reassignment(
     )
 
 
+def replica_to_flush(
+    old: PartitionImage, new: PartitionImage, incarnations: Incarnations, responsive: Collection[int]
+) -> int | None:
+    """Return the responsive ISR member that must flush before `new` is written, preferably its leader.
+
+    Return None if no replica is removed, or if the change needs no witness. The other rules of this module make sure that
+    every other change has such a member.
+    """
+    if set(old.replicas).issubset(new.replicas):
+        return None
+    members = trusted_replicas(old, incarnations).intersection(responsive)
+    return max(
+        (each for each in new.isr if each in members), key=lambda each: each == new.leader, default=None
+    )
+
+
 def restrict_to_replicas(partition: PartitionImage, incarnations: Incarnations) -> PartitionImage | None:
     """Restrict the candidates and the leader to `replicas`, or return None if no ISR member remains.
 

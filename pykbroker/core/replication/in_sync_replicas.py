@@ -314,11 +314,12 @@ class LeaderState:
         )
 
     def shrink_or_expand_isr(
-        self, high_watermark: int, leader_end: int, now_ms: int, live: Iterable[int]
+        self, high_watermark: int, leader_end: int, now_ms: int, live: Iterable[int], may_release: bool = True
     ) -> IsrProposal | None:
         """Create a proposal to shrink or expand the ISR, or return None if none is needed or one is pending.
 
-        Only the brokers in `live` may join. A proposal of the unchanged ISR releases the eligible replicas.
+        Only the brokers in `live` may join. A proposal of the unchanged ISR releases the eligible replicas, which
+        `may_release` allows.
         """
         if self._proposal is not None:
             return None
@@ -334,7 +335,7 @@ class LeaderState:
             and follower.keeps_up(leader_end, now_ms, self.lag_ms)
         ]
         if not joining and len(kept) == len(self.isr):
-            if not self.needs_release(high_watermark, leader_end):
+            if not (may_release and self.needs_release(high_watermark, leader_end)):
                 return None
             self.has_proposed_release = True
         epochs = {each: self.followers[each].broker_epoch for each in joining}

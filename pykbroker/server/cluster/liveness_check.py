@@ -41,11 +41,16 @@ class LivenessCheck:
         """`image` is that of this broker, which is the controller. `open_connection` returns one to borrow, if any."""
         self.confirmed = frozenset({image.controller_id})
         # The additional time that the probe gave slow brokers.
-        self.needed_s: Mapping[int, float] = EMPTY_MAP
+        self._needed_s: Mapping[int, float] = EMPTY_MAP
         self._image = image
         self._connect = connect
         self._open_connection = open_connection
         self._has_probed = False
+
+    @property
+    def responsive(self) -> dict[int, float]:
+        """The confirmed brokers, each with the additional time that a request to it needs."""
+        return {each: self._needed_s.get(each, 0.0) for each in self.confirmed}
 
     async def probe(self, needed_s: Mapping[int, float] = EMPTY_MAP) -> bool:
         """Probe the other brokers, unless that was done before. Return whether `confirmed` has grown.
@@ -55,7 +60,7 @@ class LivenessCheck:
         if self._has_probed:
             return False
         self._has_probed = True
-        self.needed_s = needed_s
+        self._needed_s = needed_s
         responded = await self._probe_unconfirmed(PROBE_TIMEOUT_S, needed_s)
         self.confirmed = self.confirmed.union(responded)
         return bool(responded)
@@ -66,9 +71,12 @@ class LivenessCheck:
         def unconfirmed_members() -> set[int]:
             return {each for group in groups if group.isdisjoint(self.confirmed) for each in group}
 
+        started = trio.current_time()
+
         async def confirm(broker_id: int) -> None:
             if await self.request(self._image.brokers[broker_id], MAX_RESPONSE_S) is not None:
                 self.confirmed |= {broker_id}
+                self._needed_s = {**self._needed_s, broker_id: trio.current_time() - started}
                 if not unconfirmed_members():
                     nursery.cancel_scope.cancel()
 

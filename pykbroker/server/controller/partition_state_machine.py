@@ -508,7 +508,7 @@ class PartitionStateMachine:
 
         return await repeat_while_lagging(requested, attempt)
 
-    async def _probe_witnesses(self, requested: Mapping[TopicPartition, Replicas | None]) -> frozenset[int]:
+    async def _probe_witnesses(self, requested: Mapping[TopicPartition, Replicas | None]) -> dict[int, float]:
         """Return the brokers that respond, among those that the request needs (core/controller/reassignment.py)."""
         async with self._writer.change_for_client() as image:
             check = self._writer.liveness_check(image)
@@ -525,7 +525,7 @@ class PartitionStateMachine:
             await check.probe_one_of_each(groups)
             silent = {group for group in groups if group.isdisjoint(check.confirmed)}
             if not silent:
-                return check.confirmed
+                return check.responsive
             # The other responses have become old during that wait.
             groups -= silent
             check = self._writer.liveness_check(image)
@@ -534,7 +534,7 @@ class PartitionStateMachine:
         self,
         requested: Mapping[TopicPartition, Replicas | None],
         allow_resize: bool = True,
-        responsive: Collection[int] = NO_BROKERS,
+        responsive: Mapping[int, float] = EMPTY_MAP,
     ) -> Outcome:
         """Like one attempt of `reassign`, for a caller that holds the writer's lock."""
         image = self._writer.image
@@ -543,6 +543,7 @@ class PartitionStateMachine:
             requested,
             lambda key: plan_reassignment(image, *key, requested[key], allow_resize, responsive),
             ErrorCode.INVALID_REPLICA_ASSIGNMENT,
+            responsive,
         )
         accepted = [key for key, error in outcome.items() if error is None]
         # An offline partition may have waited for a replica that it no longer has.
@@ -557,6 +558,7 @@ class PartitionStateMachine:
         keys: Iterable[TopicPartition],
         decide: Callable[[TopicPartition], PartitionImage],
         code_if_lagging: ErrorCode,
+        responsive: Mapping[int, float] = EMPTY_MAP,
     ) -> Outcome:
         """Write the result of `decide` for each partition, and return an error or None for each."""
         outcome: Outcome = {}
@@ -569,21 +571,25 @@ class PartitionStateMachine:
                 outcome[key] = None
             except ApiError as error:
                 outcome[key] = error
-        lagging = await self._commit_planned(_with_partitions(image, decided))
+        lagging = await self._commit_planned(_with_partitions(image, decided), responsive)
         return outcome | dict.fromkeys(lagging, SuccessorLags(code_if_lagging))
 
     async def _commit_planned(
-        self, after: ClusterImage, needed_s: Mapping[int, float] = EMPTY_MAP
+        self,
+        after: ClusterImage,
+        responsive: Mapping[int, float],
     ) -> Collection[TopicPartition]:
         """Like `_commit`, but let the replicas prepare first. Return the partitions that are left unchanged.
 
-        `needed_s` is the additional time for slow brokers.
+        `responsive` is `LivenessCheck.responsive`, if the change has needed such a check.
         """
         before = self._writer.image
         brokers = self._writer.liveness_check(before)
 
         # The flushes come first, because a leader that yields rejects writes.
-        unflushed = await prepare_remaining_replicas(before, after, brokers, self._prepare_locally, needed_s)
+        unflushed = await prepare_remaining_replicas(
+            before, after, brokers, self._prepare_locally, responsive
+        )
         after = _without_changes(before, after, unflushed)
         lagging = await prepare_leader_changes(before, after, brokers, self._prepare_locally)
         await self._commit(_without_changes(before, after, lagging))
@@ -618,7 +624,7 @@ class PartitionStateMachine:
         if completed != ready:
             self._defer([(name, each.index) for name, partitions in ready.items() for each in partitions])
         if completed:
-            lagging = await self._commit_planned(after, check.needed_s)
+            lagging = await self._commit_planned(after, check.responsive)
             self._defer(lagging)
             if count := sum(map(len, completed.values())) - len(lagging):
                 logger.info("Completed the reassignment of %d partitions", count)

@@ -9,9 +9,10 @@ meanwhile, so the leader epoch that it names is the one that it ends. The leader
 - There is no response within RESPONSE_TIMEOUT_S: the change is written, because it may be what ends an outage. It can then
   lose records that were written with `acks=1`, as the failure of that leader would.
 
-Before it removes a candidate and leaves an ISR of one, the controller asks the remaining replica to flush
-(partitions/remaining_replica.py). The change is left out, and tried again, until that replica confirms its flush. Here a
-missing response counts as a refusal, because that broker may just have lost its power.
+Before it removes any replica, the controller asks one that remains to flush (partitions/remaining_replica.py). That is the
+next leader if it responds, because it would have to flush before its first commit anyway. The change is left out, and tried
+again, until that replica confirms its flush. Here a missing response counts as a refusal, because that broker may just have
+lost its power.
 """
 
 from __future__ import annotations
@@ -24,7 +25,9 @@ import trio
 from pykbroker.base.partition_ids import TopicPartition
 from pykbroker.base.program_log import get_logger
 from pykbroker.core.cluster.image import NO_LEADER, ClusterImage
+from pykbroker.core.controller.leader_election import incarnations_of
 from pykbroker.core.controller.partition_changes import diff_partitions
+from pykbroker.core.controller.reassignment import replica_to_flush
 from pykbroker.errors import ApiError
 from pykbroker.server.cluster.liveness_check import LivenessCheck
 from pykbroker.server.peers.planned_change_tag import PlannedChange, planned_change_tag, tagged_changes
@@ -55,20 +58,23 @@ async def prepare_remaining_replicas(
     after: ClusterImage,
     brokers: LivenessCheck,
     prepare_locally: PrepareLocally,
-    needed_s: Mapping[int, float],
+    responsive: Mapping[int, float],
 ) -> list[TopicPartition]:
-    """Make the replicas that `after` leaves alone flush, and return the partitions that must not change yet."""
+    """Make a replica flush wherever `after` removes others, and return the partitions that must not change yet.
+
+    `responsive` has the brokers that have responded recently, each with the additional time that it needs.
+    """
     unflushed: set[PlannedChange] = set()
 
     async def prepare(broker_id: int, changes: Sequence[PlannedChange]) -> None:
         if broker_id == before.controller_id:
             unflushed.update(await prepare_locally(changes))
             return
-        timeout_s = RESPONSE_TIMEOUT_S + needed_s.get(broker_id, 0.0)
+        timeout_s = RESPONSE_TIMEOUT_S + responsive.get(broker_id, 0.0)
         response = await brokers.request(before.brokers[broker_id], timeout_s, planned_change_tag(changes))
         unflushed.update(changes if response is None else tagged_changes(response.unknown_tags))
 
-    by_replica = changes_by_remaining_replica(before, after)
+    by_replica = changes_by_remaining_replica(before, after, responsive)
     if not by_replica:
         return []
     async with trio.open_nursery() as nursery:
@@ -77,16 +83,18 @@ async def prepare_remaining_replicas(
     return _partitions_of(before, by_replica, unflushed)
 
 
-def changes_by_remaining_replica(before: ClusterImage, after: ClusterImage) -> dict[int, list[PlannedChange]]:
-    """Return the changes that remove a candidate and leave an ISR of one, by the registered broker in that ISR."""
+def changes_by_remaining_replica(
+    before: ClusterImage, after: ClusterImage, responsive: Collection[int]
+) -> dict[int, list[PlannedChange]]:
+    """Return the changes that remove a replica, by the broker that has to flush first."""
+    incarnations = incarnations_of(before.brokers)
     changes = defaultdict(list)
     for name, partitions in diff_partitions(before, after).items():
         topic = before.topics[name]
         for new in partitions:
             old = topic.partitions[new.index]
-            removes_candidate = any(each not in new.replicas for each in old.candidates)
-            if removes_candidate and len(new.isr) == 1 and new.isr[0] in before.brokers:
-                remaining = new.isr[0]
+            remaining = replica_to_flush(old, new, incarnations, responsive)
+            if remaining is not None:
                 changes[remaining].append(
                     PlannedChange(topic.topic_id, old.index, old.leader_epoch, remaining)
                 )

@@ -58,9 +58,13 @@ def propose_isr(partition: Partition, live: Iterable[int]) -> IsrProposal | None
     """Return the ISR change to request from the controller, if any. Only `live` brokers may join."""
     if partition.followers is None or not partition.is_leader:
         return None
-    log_end = partition.log.log_end_offset
     return partition.followers.shrink_or_expand_isr(
-        partition.high_watermark, log_end, partition.clock.monotonic_ms(), live
+        partition.high_watermark,
+        partition.log.log_end_offset,
+        partition.clock.monotonic_ms(),
+        live,
+        # Elections and cancellations assume that an only candidate has flushed all committed records.
+        may_release=not partition.is_flushing_committed,
     )
 
 
@@ -72,8 +76,8 @@ def drop_isr_proposal(partition: Partition) -> None:
 
 
 def shrink_isr(partition: Partition) -> tuple[int, ...] | None:
-    """See `LeaderState.shrink_isr`."""
-    if partition.followers is None:
+    """See `LeaderState.shrink_isr`. It can release eligible replicas, so it waits for the same flush as `propose_isr`."""
+    if partition.followers is None or partition.is_flushing_committed:
         return None
     return partition.followers.shrink_isr(partition.log.log_end_offset, partition.clock.monotonic_ms())
 

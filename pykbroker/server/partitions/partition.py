@@ -16,11 +16,8 @@ Invariants:
    consumers up to the high watermark, and `read_committed` consumers up to the last stable offset.
 2. A record is committed when it is below the high watermark. The high watermark of an only replica is its log end offset.
    With followers, in_sync_replicas.py derives it from their fetches, and it stands still below `min.insync.replicas`.
-   While a flush is *required*, the leader's own copy counts only as far as it is flushed. By default, that is while the
-   ISR is the leader alone, so a committed record is on a second broker or on the disk. A replica that a reassignment
-   will leave alone flushes too, as a follower before each fetch, and the reassignment waits for that
-   (remaining_replica.py). An explicit `flush.messages` replaces these rules, and requires a flush when that many records
-   are unflushed. The flush begins at once (log_flusher.py).
+   While a flush is *required*, the leader's own copy counts only as far as it is flushed. flush_rule.py says when that is.
+   By default, every leader flushes before it commits, so a committed record is on all ISR members and on one disk.
 3. A produce request with `acks=all` is acknowledged only when its records are committed. The same holds for `acks=1` while
    the leader is in doubt or yields, because another leader may be overwriting these offsets. Otherwise `acks=1` waits only
    for a flush that an explicit `flush.messages` requires.
@@ -31,8 +28,8 @@ Invariants:
    power cut could mix old and new records. That flush is due whatever the role.
 
 Example: broker 1 leads with the ISR [1, 2, 3], and all logs end at the high watermark 100. A producer sends 10 records with
-`acks=all`. The append wakes the fetches of both followers, and no consumer. Broker 2 then fetches from 110, which changes
-nothing, because broker 3 is still at 100. Now one of three things happens:
+`acks=all`. The append begins a flush, and wakes the fetches of both followers, but no consumer. The flush ends, and broker 2
+fetches from 110. That changes nothing, because broker 3 is still at 100. Now one of three things happens:
 
 - Broker 3 fetches from 110 too. The high watermark becomes 110, the producer is acknowledged, and the consumers are woken.
 - Broker 3 leaves the ISR. With `min.insync.replicas=2` the result is the same. With 3, the producer gets
@@ -58,7 +55,7 @@ import trio
 from pykbroker.base.machine.clock import Clock
 from pykbroker.base.machine.threads import Threads
 from pykbroker.base.program_log import get_logger
-from pykbroker.config.topic_settings import NEVER, TopicSettings
+from pykbroker.config.topic_settings import TopicSettings
 from pykbroker.core.cluster.image import NO_LEADER, PartitionImage
 from pykbroker.core.cluster.topics import is_internal
 from pykbroker.core.controller.log_choice import LogEnd, log_end
@@ -72,6 +69,7 @@ from pykbroker.log.log import Log, LogAppendInfo
 from pykbroker.log.segments.file_slice import FileSlice
 from pykbroker.log.state.epochs import NO_EPOCH, EpochEnd
 from pykbroker.server.partitions.disk_faults import DiskFaults
+from pykbroker.server.partitions.flush_rule import NO_FLUSH, choose_flush_rule
 from pykbroker.server.partitions.flush_status import FlushStatus
 from pykbroker.server.partitions.partition_reads import (
     READ_ALL,
@@ -82,7 +80,7 @@ from pykbroker.server.partitions.partition_reads import (
     diverging_epoch,
     skip_empty_batches,
 )
-from pykbroker.server.partitions.remaining_replica import RemainingAlone
+from pykbroker.server.partitions.remaining_replica import Remaining
 from pykbroker.server.partitions.replica_options import ReplicaOptions
 from pykbroker.server.partitions.roles import Role
 from pykbroker.server.partitions.waiters import PartitionWaiters
@@ -104,9 +102,9 @@ class Partition:
     __slots__ = (  # noqa: RUF023 - in the order of the constructor
         "__weakref__", "topic", "topic_id", "index", "is_internal", "log", "closed", "is_offline",
         "role", "is_leader", "in_doubt", "leader", "leader_epoch", "replicas", "isr", "followers", "high_watermark",
-        "epoch_start_offset", "_uncommitted_bytes", "adding", "_removing", "_remaining_alone",
+        "epoch_start_offset", "_uncommitted_bytes", "adding", "_remaining",
         "_yielding", "_acknowledged_end",
-        "settings", "flush_messages", "_flush_threshold", "is_leader_throttled", "is_follower_throttled",
+        "settings", "flush_rule", "is_leader_throttled", "is_follower_throttled",
         "min_isr", "is_under_min_isr", "_logged_isr",
         "waiters", "faults", "flush_status", "backlog", "broker_id", "clock", "_threads", "options", "_rejected_batches",
     )  # fmt: skip
@@ -138,8 +136,7 @@ class Partition:
         self.leader_epoch = NO_EPOCH
         self.replicas: tuple[int, ...] = ()
         self.adding: tuple[int, ...] = ()  # The replicas that a reassignment is adding.
-        self._removing: tuple[int, ...] = ()
-        self._remaining_alone: RemainingAlone | None = None
+        self._remaining: Remaining | None = None
         self.isr: tuple[int, ...] = ()
         self.followers: LeaderState | None = None  # Set for a LEADER or SUSPENDED replica that has followers.
         self.high_watermark = log.log_start_offset
@@ -152,8 +149,7 @@ class Partition:
 
         # `update_settings` derives these from the topic's settings.
         self.settings = settings
-        self.flush_messages = 0  # An explicit flush.messages that can be reached, or 0.
-        self._flush_threshold = 0  # This many unflushed records require a flush. 0 means that none do.
+        self.flush_rule = NO_FLUSH
         self.is_leader_throttled = False
         self.is_follower_throttled = False
         self.min_isr = 1
@@ -181,7 +177,7 @@ class Partition:
         self.waiters.unpark()  # A waiting Produce request may need another flush or ISR now.
         self.settings = settings
         self._update_min_isr()
-        self._update_flush_threshold()
+        self._update_flush_rule()
 
         replica = self.index, self.broker_id
         self.is_leader_throttled = is_throttled_replica(
@@ -295,17 +291,16 @@ class Partition:
         # Only a new leader epoch ends a reassignment. UpdateMetadata and AlterPartition omit both lists.
         if image.adding or image.removing or image.leader_epoch > self.leader_epoch:
             self.adding = image.adding
-            self._removing = image.removing
         if self._yielding is not None and image.leader_epoch > self._yielding.leader_epoch:
             self._yielding = None
-        if self._remaining_alone is not None and image.leader_epoch > self._remaining_alone.leader_epoch:
-            self._remaining_alone = None
+        if self._remaining is not None and image.leader_epoch > self._remaining.leader_epoch:
+            self._remaining = None
         self.leader = image.leader
         self.leader_epoch = image.leader_epoch
         self.isr = image.isr
         self.replicas = image.replicas
         self._update_min_isr()
-        self._update_flush_threshold()
+        self._update_flush_rule()
 
     def _keeps_leading(self, leader_epoch: int) -> bool:
         """Return whether no other replica can have led before this epoch, so that the high watermark is the latest."""
@@ -558,7 +553,9 @@ class Partition:
             self.doubt_leadership()  # After a pause of the whole process, no task has noticed the expiry yet.
         if self._yielding is not None and self._yielding.has_expired(self.clock.monotonic_ms()):
             self.stop_yielding()
-        return self.in_doubt or self._yielding is not None or (self.flush_messages > 0 and self.needs_flush)
+        return (
+            self.in_doubt or self._yielding is not None or (self.flush_rule.is_explicit and self.needs_flush)
+        )
 
     def is_stored(self, offset: int, truncations: int) -> bool:
         """Return whether the records before `offset` may be acknowledged with `acks=1` (invariant 3)."""
@@ -569,7 +566,7 @@ class Partition:
             return True
         if not self.is_leader:
             raise self._not_leader_error()
-        if self.flush_messages and self.awaits_flush(offset):
+        if self.flush_rule.is_explicit and self.awaits_flush(offset):
             return False
         is_yielding = self._yielding is not None and not self._yielding.has_expired(self.clock.monotonic_ms())
         return not self.in_doubt and not is_yielding
@@ -593,36 +590,33 @@ class Partition:
 
     # Flushing.
 
-    def _update_flush_threshold(self) -> None:
-        """Apply invariant 2 to the current settings and ISR, and begin a flush that they require."""
-        configured = self.settings.flush_messages
-        self.flush_messages = 0 if configured is None or configured == NEVER else configured
-        # The end of a reassignment deletes the other replicas, so the one that remains must have flushed its copy by then.
-        remaining = tuple(each for each in self.replicas if each not in self._removing)
-        is_alone = (self.broker_id,) in (self.isr, remaining) or self._remaining_alone is not None
-        if configured is None and is_alone and not self.options.is_temporary:
-            self._flush_threshold = 1
-        else:
-            self._flush_threshold = self.flush_messages
+    def _update_flush_rule(self) -> None:
+        """Derive the flush rule from the settings, the role and the ISR, and begin a flush that it requires."""
+        self.flush_rule = choose_flush_rule(
+            self.settings.flush_messages,
+            is_temporary=self.options.is_temporary,
+            has_led=self.role is not Role.FOLLOWER,
+            may_be_last=self.isr == (self.broker_id,) or self._remaining is not None,
+        )
         self.backlog.update(self.log.flushed_offset, self.needs_flush)
         self._request_due_flush()
 
-    def prepare_to_remain_alone(self, leader_epoch: int) -> bool:
-        """Flush like an only replica in this leader epoch, which the controller is about to end (remaining_replica.py).
+    def prepare_to_remain(self, leader_epoch: int) -> bool:
+        """Flush all records in this leader epoch, at whose end other replicas are deleted (remaining_replica.py).
 
         Return whether this is the first such announcement for the epoch.
         """
-        if self._remaining_alone is not None and self._remaining_alone.leader_epoch >= leader_epoch:
+        if self._remaining is not None and self._remaining.leader_epoch >= leader_epoch:
             return False
-        self._remaining_alone = RemainingAlone(leader_epoch, self.log_end_offset)
-        self._update_flush_threshold()
+        self._remaining = Remaining(leader_epoch, self.log_end_offset)
+        self._update_flush_rule()
         return True
 
     def count_unflushed_backlog(self) -> int:
-        """Return how many of the records from before `prepare_to_remain_alone` still wait for a required flush."""
-        if self._remaining_alone is None or not self.needs_flush:
+        """Return how many of the records from before `prepare_to_remain` still wait for a required flush."""
+        if self._remaining is None or not self.needs_flush:
             return 0
-        return max(self._remaining_alone.end_offset - self.log.flushed_offset, 0)
+        return max(self._remaining.end_offset - self.log.flushed_offset, 0)
 
     def _request_due_flush(self) -> None:
         if self.is_flush_due:
@@ -631,8 +625,16 @@ class Partition:
     @property
     def needs_flush(self) -> bool:
         """Whether a flush is required before the log's tail counts."""
+        rule = self.flush_rule
         log = self.log
-        return 0 < self._flush_threshold <= log.log_end_offset - log.flush_state.flushed_offset
+        if not 0 < rule.threshold <= log.log_end_offset - log.flush_state.flushed_offset:
+            return False
+        return rule.covers_committed or self.high_watermark < log.log_end_offset
+
+    @property
+    def is_flushing_committed(self) -> bool:
+        """Whether a required flush has yet to cover the records that earlier leaders have committed."""
+        return self.needs_flush and self.log.flushed_offset < self.high_watermark
 
     @property
     def is_flush_due(self) -> bool:
@@ -722,7 +724,7 @@ class Partition:
         waiters = self.waiters
         read_uncommitted, read_committed, read_all, _ = waiters.fetches
 
-        threshold = self._flush_threshold
+        threshold = self.flush_rule.threshold
         needs_flush = threshold and log_end_offset - self.log.flush_state.flushed_offset >= threshold
         if needs_flush:
             self.backlog.add(log_end_offset, byte_count)

@@ -1,22 +1,22 @@
-"""How the last in-sync replica that a reassignment leaves makes sure that it has flushed all committed records.
+"""How a reassignment makes sure that a remaining replica has flushed all committed records, before others are deleted.
 
-A committed record is on a second broker or on the disk (partition.py). The end or the cancellation of a reassignment deletes
-replicas, and may leave an ISR of one. That replica may have its records only in the page cache. So the controller first
-announces the change to it (controller/planned_changes.py), whether it leads or follows:
+A committed record may be flushed only on the replica that led at the time (flush_rule.py), even if that one has left the
+ISR since. The end, a change or the cancellation of a reassignment may delete that replica. So the controller first announces
+the change to an ISR member that remains (controller/planned_changes.py), whether it leads or follows:
 
-1. The replica records its log end offset, and applies the rule of an only replica for the rest of that leader epoch. From
-   now on its copy of a record counts only when it is flushed.
+1. The replica records its log end offset, and flushes all its records for the rest of that leader epoch. From now on its
+   copy of a record counts only when it is flushed, so as a follower it flushes before each fetch.
 2. It reports the change as not safe until it has flushed the records before the recorded offset. Later records need no
    wait, because they are not committed before their flush. So steady writes cannot delay the change forever.
 
 The controller holds its lock until it has the response, and repeats its announcement for as long as the flush takes. So
 only the first response waits for the flush. Otherwise one hanging disk would keep delaying the whole cluster's elections.
 
-Where an only replica would not flush either, as with an explicit `flush.messages`, the change is safe at once.
+Where a leader would not flush either, as with an explicit `flush.messages`, the change is safe at once.
 
-Example: brokers 1 and 2 have the committed offsets up to 109, and the replication factor is lowered to keep only broker 2.
-Its flush takes 2 s, so it reports the first announcements as not safe. When it has flushed offset 109, the controller
-completes the reassignment, and broker 1 deletes its log.
+Example: a partition moves from the brokers 1 and 2 to 3 and 4. All have the committed offsets up to 109, but only the leader
+1 has flushed them. The flush of broker 3 takes 2 s, so it reports the first announcements as not safe. When it has flushed
+offset 109, the controller completes the reassignment, and the brokers 1 and 2 delete their logs.
 """
 
 from __future__ import annotations
@@ -34,8 +34,8 @@ if TYPE_CHECKING:
 FLUSH_TIMEOUT_S = 0.5
 
 
-class RemainingAlone(NamedTuple):
-    """A controller's announcement that this replica will be the whole ISR after `leader_epoch`.
+class Remaining(NamedTuple):
+    """A controller's announcement that this replica remains when others are deleted at the end of `leader_epoch`.
 
     Attributes:
         end_offset: The log end offset at the first announcement.
@@ -60,7 +60,7 @@ async def flush_remaining_replicas(
             continue
         if partition.leader_epoch <= change.leader_epoch:
             partitions[change] = partition
-            is_new = partition.prepare_to_remain_alone(change.leader_epoch)
+            is_new = partition.prepare_to_remain(change.leader_epoch)
             if is_new:
                 new_changes.append(change)
 

@@ -19,9 +19,10 @@ ENTRY = Struct(">16siii")
 
 
 class PlannedChange(NamedTuple):
-    """The controller is about to end `leader_epoch`, and to make `successor` the leader.
+    """The controller is about to end `leader_epoch`.
 
-    The successor itself receives this only if it will be the whole ISR.
+    A leader that receives this with another broker as the `successor` is about to be replaced by that one. The successor
+    itself receives it if other replicas are about to be deleted, so that it has to flush.
     """
 
     topic_id: bytes

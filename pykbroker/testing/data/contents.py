@@ -162,7 +162,7 @@ def led_partition(server: Server, topic: str, index: int) -> Partition:
 
 async def wait_flushed(partition: Partition) -> None:
     """Wait for the flush that commits the log's records, because a producer with `acks=1` has its response before that."""
-    if not partition.flush_messages:  # With that setting, the producer has waited itself.
+    if not partition.flush_rule.is_explicit:  # With that setting, the producer has waited itself.
         with suppress(OSError):  # A disk fault is active, so the records are not committed.
             await partition.wait_flushed(partition.log_end_offset)
 

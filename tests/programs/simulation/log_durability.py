@@ -174,7 +174,7 @@ class LogDurabilityCheck:
         )
         is_alone = partition.settings.flush_messages is None and len(partition.isr) == 1
         must_flush = (is_alone and not former_isr_has_committed(partition, seen.isr)) or (
-            partition.flush_messages == 1
+            partition.settings.flush_messages == 1
         )
         if must_flush and has_committed and partition.high_watermark > promise.durable_end:
             events.append("commit")

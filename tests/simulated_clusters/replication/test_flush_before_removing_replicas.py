@@ -1,4 +1,4 @@
-"""A reassignment that leaves one in-sync replica deletes the others only when that replica has flushed its records."""
+"""A reassignment deletes replicas only when a remaining one has flushed all committed records."""
 
 import pytest
 import trio
@@ -133,6 +133,7 @@ async def test_steady_writes_continue_and_do_not_prevent_the_completion(cluster,
 async def test_slow_flush_does_not_keep_blocking_the_controller(cluster, monkeypatch, role):
     survivor, removed = await with_two_records(cluster, role)
     slow_down_flushes(monkeypatch, survivor)
+    await cluster.send_batch(state(cluster).leader, "t", build_batch([Record(0, 0, None, b"c")]), acks=1)
     assert await reassign(cluster, (survivor,)) is None
 
     # Each of these requests tries to complete the reassignment. The time is virtual.
@@ -152,7 +153,8 @@ async def test_cancellation_waits_for_the_flush_of_the_original_replica(cluster,
     cluster.pause(hung)
     assert await reassign(cluster, (added, hung)) is None
     await cluster.wait_until(lambda: added in state(cluster).isr)
-    await trio.sleep(1)
+    assert await elect_leader(cluster, "t", False) == 0
+    assert state(cluster).leader == added
     await cluster.produce("t", b"a", b"b")
     slow_down_flushes(monkeypatch, original)
 
@@ -184,15 +186,43 @@ async def test_new_replica_flushes_if_the_other_target_replica_is_down(cluster, 
     assert await cluster.consume("t") == [b"a", b"b", b"c"]
 
 
+@pytest.mark.parametrize("former_leader", ["leads", "follows", "has left the ISR"])
+@on_cluster(SETTINGS, brokers=4, delay_s=0.001)
+async def test_only_flushed_copy_is_not_deleted_although_two_replicas_remain(
+    cluster, monkeypatch, former_leader
+):
+    removed, *remaining = cluster.others(cluster.controller)
+    await create_topic_on(cluster, "t", removed, *remaining)
+    await cluster.produce("t", b"a", b"b")
+    for each in remaining:
+        slow_down_flushes(monkeypatch, each)
+    if former_leader != "leads":
+        await cluster.stop(removed)
+    if former_leader == "follows":
+        await cluster.start(removed)
+        await cluster.wait_until(lambda: removed in state(cluster).isr)
+
+    assert await reassign(cluster, tuple(remaining)) is None
+    await wait_for_replicas(cluster, *remaining)
+    monkeypatch.undo()
+    for each in remaining:
+        cluster.kill(each)
+        cluster.host(each).crash()
+    await cluster.start(*remaining)
+
+    await cluster.produce("t", b"c")
+    assert await cluster.consume("t") == [b"a", b"b", b"c"]
+
+
 @on_cluster(SETTINGS, delay_s=0.001)
-async def test_reassignment_that_leaves_two_replicas_flushes_nothing(cluster):
+async def test_reassignment_makes_no_follower_flush_if_the_leader_remains(cluster):
     await create_topic_on(cluster, "t", 0, 1, 2)
     await cluster.produce("t", b"a", b"b")
 
     assert await reassign(cluster, (0, 1)) is None
 
     assert state(cluster).replicas == (0, 1)
-    assert [cluster.brokers[each].replicas.partition(*KEY).log.flushed_offset for each in (0, 1)] == [0, 0]
+    assert [cluster.brokers[each].replicas.partition(*KEY).log.flushed_offset for each in (0, 1)] == [2, 0]
 
 
 @pytest.mark.parametrize("interval", [1000, NEVER])
