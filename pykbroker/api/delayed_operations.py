@@ -30,6 +30,7 @@ class DelayedOperation(ABC, Generic[T]):
     deadline: float
     waiter: RequestWaiter
     is_expired = False
+    is_produce = False  # Only such a request can be pipelined (produce_pipeline.py).
 
     @abstractmethod
     def watch(self, on_resume: Callable[[], None] | None) -> None:
@@ -38,10 +39,6 @@ class DelayedOperation(ABC, Generic[T]):
     @abstractmethod
     def try_complete(self) -> T | Coroutine[object, None, T | None] | None:
         """Return the response, or rearm the waiter and return None. If that needs a task, return its coroutine."""
-
-    def is_waiting_for_flush(self) -> bool:
-        """Return whether this is a Produce request that may be pipelined (produce_pipeline.py)."""
-        return False
 
     def finish(self) -> None:
         """Stop waiting, because `try_complete` has returned the response."""

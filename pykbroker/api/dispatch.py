@@ -227,12 +227,10 @@ class Dispatcher:
         usage = ctx.quota_usage
         cost = None if self.costs is None else self.costs[bound.api.name]
 
-        # A request is charged before it is pipelined, because a throttled connection must not start another.
-        if operation.is_waiting_for_flush():
+        if operation.is_produce:
+            # A request is charged before it is pipelined, because a throttled connection must not start another.
             is_throttled = usage is not None and usage.settle(bound.api.key, request)
-            charge = 0 if is_throttled else connection.pipeline_request()
-            if charge:
-                self._pipeline(bound, ctx, cast("DelayedProduce", operation), charge, cost)
+            if not is_throttled and self._try_pipeline(bound, ctx, cast("DelayedProduce", operation), cost):
                 return None
 
         # A task is needed to measure the time of a waiting request, for a request quota.
@@ -245,22 +243,21 @@ class Dispatcher:
         )
         return DELAYED
 
-    def _pipeline(
-        self,
-        bound: BoundApi,
-        ctx: DispatchContext,
-        operation: DelayedProduce,
-        charge: int,
-        cost: RequestCost | None,
-    ) -> None:
-        ctx.is_pipelined = True
-        ctx.quota_usage = None  # The quotas are settled, and the next request reuses the accounting.
-
+    def _try_pipeline(
+        self, bound: BoundApi, ctx: DispatchContext, operation: DelayedProduce, cost: RequestCost | None
+    ) -> bool:
+        """Let the connection's next Produce request start while this one waits. Return False if a limit forbids it."""
         client = ctx.client
         if client.pipeline is None:
             client.pipeline = ProducePipeline(ctx.connection, self._pipeline_purgatory)
         # The decoded request has no records any more, unlike the bytes that a cache was given.
-        client.pipeline.add(operation, partial(respond, bound, ctx, operation.appender.request), charge, cost)
+        encode_now = partial(respond, bound, ctx, operation.appender.request)
+        if not client.pipeline.try_add(operation, encode_now, cost):
+            return False
+
+        ctx.is_pipelined = True
+        ctx.quota_usage = None  # The quotas are settled, and the next request reuses the accounting.
+        return True
 
     def _process_timed(
         self, bound: BoundApi, ctx: DispatchContext, buffer: Buffer, at: int, end: int

@@ -1,12 +1,23 @@
-"""The Produce requests of one connection that wait for flushes, while its later requests are already appended.
+"""The Produce requests of one connection that wait until they are durable, while its later requests are already appended.
 
-A client may send many requests without waiting for their responses. If each had to be flushed before the next one was
-read, a connection would get one request per flush, or 125 per second on a disk that takes 8 ms. So a request that waits
-only for a flush steps aside into this queue (server/net/pipelining.py has the limits).
+A client may send many requests without waiting for their responses, and librdkafka sends one for each partition. Kafka reads
+the next one only after it has responded. A connection then gets one request per flush or round trip to the followers, or 125
+per second on a disk that takes 8 ms. Here a waiting request steps aside into this queue, so that many share each wait.
 
 Responses leave in order, so only the oldest request is in the purgatory. When it completes, the following ones are
 checked too, and the responses that are ready are sent together. One flush can complete thousands of requests, so other
 connections get their turns after every MAX_RESPONSES_AT_ONCE.
+
+The price is paid when a leader crashes or a follower hangs. All waiting requests then fail or time out, although the next
+leader may have their batches, and a producer without idempotence writes them again. So if a request's partition has in-sync
+followers, at most MAX_REPLICATED_REQUESTS wait with it, and only the last one may take their records beyond
+MAX_REPLICATED_BYTES. An only replica has no failover, and is limited only by memory (server/net/pipelining.py).
+
+The request that reaches a limit is not queued. It waits as its connection's current request, so nothing more is read until
+all of them have their responses.
+
+Example: a producer sends 1,000 small requests while a follower hangs. 127 are queued, the next one mutes the connection, and
+872 stay in the socket. If the leader crashes now, the producer sends all 1,000 to the new leader, which has 128 of them.
 """
 
 from __future__ import annotations
@@ -26,26 +37,39 @@ if TYPE_CHECKING:
 Encode = Callable[["ProduceResponse"], ResponseFrame | None]
 
 MAX_RESPONSES_AT_ONCE = 256  # Encoding them takes a millisecond or two.
+MAX_REPLICATED_REQUESTS = 128
+MAX_REPLICATED_BYTES = 4 * 1024 * 1024
 
 
 class ProducePipeline:
     """The pipelined requests of a connection. `purgatory` must not be the one for its current request."""
 
-    __slots__ = ("_connection", "_cost", "_encoded_charge", "_purgatory", "_requests")
+    __slots__ = ("_connection", "_cost", "_encoded_charge", "_purgatory", "_record_bytes", "_requests")
 
     def __init__(self, connection: Connection, purgatory: Purgatory) -> None:
         self._connection = connection
         self._purgatory = purgatory
         self._requests: deque[tuple[DelayedProduce, Encode, int]] = deque()  # with their charges
+        self._record_bytes = 0  # that `_requests` have appended
         self._encoded_charge = 0  # of the requests whose responses `_send` is about to get
         self._cost: RequestCost | None = None
 
-    def add(self, operation: DelayedProduce, encode: Encode, charge: int, cost: RequestCost | None) -> None:
-        """Queue a request for which `Connection.pipeline_request` has returned `charge`."""
+    def try_add(self, operation: DelayedProduce, encode: Encode, cost: RequestCost | None) -> bool:
+        """Queue the connection's current request, or return False if it reaches a limit."""
+        record_bytes = self._record_bytes + operation.appender.record_bytes
+        is_full = len(self._requests) + 1 >= MAX_REPLICATED_REQUESTS or record_bytes >= MAX_REPLICATED_BYTES
+        if is_full and operation.has_in_sync_followers():
+            return False
+        charge = self._connection.pipeline_request()
+        if not charge:
+            return False
+
+        self._record_bytes = record_bytes
         self._cost = cost
         self._requests.append((operation, encode, charge))
         if len(self._requests) == 1:
             self._wait_for_oldest()
+        return True
 
     def discard(self) -> None:
         """Free the requests of a closed connection, which no limit counts any more. The purgatory ends the oldest one."""
@@ -64,7 +88,8 @@ class ProducePipeline:
         """Remove the oldest request and those after it that are complete, and return their responses."""
         requests = self._requests
         parts: ResponseFrame = []
-        _, encode, self._encoded_charge = requests.popleft()
+        operation, encode, self._encoded_charge = requests.popleft()
+        self._record_bytes -= operation.appender.record_bytes
         parts += encode(oldest) or ()
         for _ in range(min(len(requests), MAX_RESPONSES_AT_ONCE - 1)):
             operation, encode, charge = requests[0]
@@ -72,6 +97,7 @@ class ProducePipeline:
             if response is None:
                 break
             requests.popleft()
+            self._record_bytes -= operation.appender.record_bytes
             parts += encode(response) or ()
             self._encoded_charge += charge
         return parts

@@ -178,13 +178,14 @@ class Broker(BrokerComponents):
         await self._acknowledge_last_writes()
 
     async def _acknowledge_last_writes(self) -> None:
-        """Let the writes that wait for a flush get their responses.
+        """Send the responses that the broker owes for appended batches.
 
-        They are in the log already, so a producer without idempotence would duplicate them after the restart.
+        A producer without idempotence would otherwise write them again. None waits for a follower any more, because the
+        controlled shutdown has suspended the leaders. But some wait for a flush, or for their turn in a pipeline.
         """
         self.ports.stop_reading()
         flusher = self.replicas.flusher
-        if flusher.is_idle and self.world.is_temporary:
+        if self.world.is_temporary and flusher.is_idle and not self.ports.has_pipelined_requests:
             return
 
         with trio.move_on_after(LAST_FLUSHES_TIMEOUT_S):

@@ -4,7 +4,7 @@
 2. append_loop.py goes through the batches. appender.py checks and appends each one, with the rules of checks.py, and
    errors.py describes a rejection.
 3. backpressure.py delays the request if the disk has too much to flush.
-4. acks.py waits until the batches are as durable as `acks` requires. During a flush, the connection's next Produce
+4. acks.py waits until the batches are as durable as `acks` requires. Meanwhile, the connection's next Produce
    requests take the same steps (api/produce_pipeline.py).
 5. responses.py builds the response.
 

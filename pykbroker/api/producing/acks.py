@@ -34,24 +34,20 @@ def delay_response(appender: Appender) -> DelayedProduce | None:
 class DelayedProduce(DelayedOperation[ProduceResponse]):
     """A request that waits for its batches, one partition after the other. Their flushes and replication overlap anyway.
 
-    As in Kafka, `timeout_ms` limits only the wait for other brokers, and not that for the leader's own flush.
+    As in Kafka, `timeout_ms` limits only the wait for other brokers, and not that for the leader's own flush. It
+    counts from the append, also for a request that then queues after others (produce_pipeline.py).
     """
+
+    is_produce = True
 
     def __init__(self, appender: Appender) -> None:
         self.appender = appender
         self.deadline = trio.current_time() + max(0, appender.request.timeout_ms) / 1000
         self._settled_count = 0
 
-    def is_waiting_for_flush(self) -> bool:
-        """Return whether this broker is the only ISR member of every pending partition, and has to flush it.
-
-        Only then may the connection's next request start. A change of the leader fails every waiting request, and a
-        producer without idempotence then writes all of them again.
-        """
-        for batch in self.appender.pending:  # noqa: SIM110 - a generator would cost more than the checks
-            if len(batch.partition.isr) > 1 or not batch.partition.needs_flush:
-                return False
-        return True
+    def has_in_sync_followers(self) -> bool:
+        """Return whether another broker could take over a pending partition, together with the unacknowledged batch."""
+        return any(len(batch.partition.isr) > 1 for batch in self.appender.pending)
 
     def watch(self, on_resume: Callable[[], None] | None) -> None:
         is_settled = self._settle()

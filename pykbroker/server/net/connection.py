@@ -17,7 +17,7 @@ processes anything while
 Invariants:
 
 1. Responses leave strictly in the order of the requests, as the protocol demands. At most one request is in progress,
-   apart from a limited number of earlier Produce requests that wait for a flush (pipelining.py). Only a Produce request
+   apart from a limited number of earlier Produce requests that wait to be durable (pipelining.py). Only a Produce request
    starts after those, and its response, like the end of the connection, waits for theirs.
 2. Nothing is processed while a response is unsent. A peer that sends without reading can therefore tie up only one read and
    the responses to it, up to about SEND_ABOVE bytes.

@@ -10,6 +10,10 @@ waits for the earlier ones.
 A connection has no fixed limit, because librdkafka sends one request per partition, and needs thousands of them under way
 on a slow disk. Instead, it may hold as much as it leaves free for the others. So one busy connection gets half of the
 broker's limit, or about 8,000 small requests, and three get a quarter each.
+
+Requests can wait for many seconds if a follower or a disk hangs, and about 100 such connections use up the limit. So that
+they do not slow down the producers of other partitions, a connection may always hold GUARANTEED_BYTES. That is 32 small
+requests, and half the size of the one waiting request that any connection may hold without a charge.
 """
 
 from __future__ import annotations
@@ -20,6 +24,7 @@ from pykbroker.server.net.memory_budget import ENCODED_PRODUCE_KEY, FREE_BYTES, 
 from wire.framing import LENGTH_BYTES
 
 MAX_BROKER_BYTES = 1024 * 1024
+GUARANTEED_BYTES = 2 * 1024
 MIN_REQUEST_BYTES = 64  # A smaller request counts as this much, because its objects take as much memory.
 
 
@@ -36,7 +41,8 @@ class PipelineAccount:
         """Charge a request of this encoded size, and return the charge. Return 0 if it exceeds a limit."""
         charge = size if size > MIN_REQUEST_BYTES else MIN_REQUEST_BYTES
         left_free = MAX_BROKER_BYTES - self._budget.pipelined_bytes - charge
-        if charge > FREE_BYTES or self.byte_count + charge > left_free:
+        total = self.byte_count + charge
+        if charge > FREE_BYTES or (total > left_free and total > GUARANTEED_BYTES):
             return 0
         self.byte_count += charge
         self._budget.pipelined_bytes += charge

@@ -128,6 +128,11 @@ def values_after_power_cut(stage):
     return stage.world.run(main)
 
 
+def limit_pipelining(monkeypatch, broker_requests, guaranteed_requests=0):
+    monkeypatch.setattr(pipelining, "MAX_BROKER_BYTES", broker_requests * pipelining.MIN_REQUEST_BYTES)
+    monkeypatch.setattr(pipelining, "GUARANTEED_BYTES", guaranteed_requests * pipelining.MIN_REQUEST_BYTES)
+
+
 class Stopwatch:
     def __init__(self):
         self._began = trio.current_time()
@@ -462,7 +467,7 @@ def test_connection_closes_only_after_the_pipelined_responses(ending):
 
 @pytest.mark.parametrize("max_pipelined", [0, 3, 256])
 def test_shutdown_acknowledges_every_record_that_it_keeps(monkeypatch, max_pipelined):
-    monkeypatch.setattr(pipelining, "MAX_BROKER_BYTES", 2 * max_pipelined * pipelining.MIN_REQUEST_BYTES)
+    limit_pipelining(monkeypatch, 2 * max_pipelined)
 
     async def scenario(stage):
         partition = stage.partition
@@ -521,17 +526,18 @@ def test_thousands_of_requests_share_a_flush_and_are_answered_in_several_turns(m
     run(scenario)
 
 
-def test_busy_connection_leaves_others_their_share_of_the_limit(monkeypatch):
-    monkeypatch.setattr(pipelining, "MAX_BROKER_BYTES", 16 * pipelining.MIN_REQUEST_BYTES)
+@pytest.mark.parametrize(("guaranteed", "shares"), [(0, [8, 4, 2, 1, 0]), (3, [8, 4, 3, 3, 3])])
+def test_busy_connection_leaves_others_their_share_of_the_limit(monkeypatch, guaranteed, shares):
+    limit_pipelining(monkeypatch, 16, guaranteed)
 
     async def scenario(stage):
-        for index in range(3):
+        for index in range(5):
             stage.client = await stage.connect()
             for _ in range(20):
                 await stage.send(b"a", index)
             await trio.sleep(FLUSH_S / 10)
-        appended = [stage.broker.replicas.partition("t", index).log_end_offset for index in range(3)]
-        assert appended == [8 + 1, 4 + 1, 2 + 1], "the last request of each mutes its connection"
+        appended = [stage.broker.replicas.partition("t", index).log_end_offset for index in range(5)]
+        assert appended == [share + 1 for share in shares], "the last request of each mutes its connection"
 
     run(scenario)
 
@@ -561,7 +567,7 @@ def test_pipelined_requests_take_at_most_30_times_their_charge_until_their_conne
 
 
 def test_pipelined_requests_are_limited(monkeypatch):
-    monkeypatch.setattr(pipelining, "MAX_BROKER_BYTES", 2 * 3 * pipelining.MIN_REQUEST_BYTES)
+    limit_pipelining(monkeypatch, 2 * 3)
 
     async def scenario(stage):
         for _ in range(20):
