@@ -138,6 +138,7 @@ class BrokerLogs:
 
     @staticmethod
     def _stored(key: TopicPartition, directory: LogDir) -> StoredLog:
+        directory.journals.retry_checkpoint(log_path(directory, key))
         checkpoints = directory.checkpoints
         recovery_point = checkpoints.recovery_points.offsets.get(key, 0)
         return StoredLog(

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 
@@ -28,6 +29,11 @@ def for_each_in_turn(work: Callable[..., object], items: Iterable[object]) -> No
         work(item)
 
 
+def end_offsets(logs: Iterable[LogReplay]) -> dict[TopicPartition, int]:
+    keys = ((parse_log_name(log.path.rpartition("/")[2]), log) for log in logs)
+    return {key: log.end_offset for key, log in keys if key is not None}
+
+
 class Journals:
     """The journals in the log directory at `path`.
 
@@ -48,7 +54,6 @@ class Journals:
         self._unfinished_names: set[str] = set()  # the logs that have entries in them
         self._failed_replays: dict[str, LogReplay] = {}  # by the path of the log
         self._has_late_loss = False  # A later attempt of those replays has found a loss.
-        self._flushed_ends: dict[str, int] = {}  # by the path of a log that a damaged journal has restored
 
     # Startup
 
@@ -88,25 +93,34 @@ class Journals:
 
     def _count_as_flushed(self, logs: Iterable[LogReplay]) -> None:
         """Raise the recovery points to the end of a damaged journal's entries, so that recovery keeps those after a hole."""
-        end_offsets: dict[Journals, dict[TopicPartition, int]] = {}
+        by_owner: dict[Journals, list[LogReplay]] = {}
         for log in logs:
-            key = parse_log_name(log.path.rpartition("/")[2])
-            if log.allows_holes and key is not None:
-                owner = self._owner_of(log)
-                owner._flushed_ends[log.path] = log.end_offset
-                end_offsets.setdefault(owner, {})[key] = log.end_offset
+            if log.allows_holes:
+                by_owner.setdefault(self._owner_of(log), []).append(log)
 
-        for owner, offsets in end_offsets.items():
-            with suppress(OSError):  # Only another startup needs the checkpoint, and the disk may be full.
+        for owner, owned in by_owner.items():
+            try:
                 owner._recovery_points.load()
-                owner._recovery_points.raise_to(offsets)
+                owner._recovery_points.raise_to(end_offsets(owned))
+            except OSError as error:
+                for log in owned:
+                    log.checkpoint_error = error
 
     # Opening, creating and renaming logs
 
-    def prepare_to_open(self, log_path: str, *, may_block: bool, had_clean_shutdown: bool) -> int:
-        """Restore a log that still needs a journal, and end the effect of its marker.
+    def retry_checkpoint(self, log_path: str) -> None:
+        """Raise the recovery point that a log's replay waits for, if any. Only the logs' thread may write checkpoints."""
+        replay = self._failed_replays.get(log_path)
+        if replay is None or replay.checkpoint_error is None:
+            return
+        try:
+            self._recovery_points.raise_to(end_offsets([replay]))
+            replay.checkpoint_error = None
+        except OSError as error:
+            replay.checkpoint_error = error
 
-        Return an offset up to which recovery must take the log for flushed, or 0.
+    def prepare_to_open(self, log_path: str, *, may_block: bool, had_clean_shutdown: bool) -> None:
+        """Restore a log that still needs a journal, and end the effect of its marker.
 
         Raises:
             RecoveryNeeded: The log needs a replay, but `may_block` is false.
@@ -131,13 +145,9 @@ class Journals:
             if replay.lost:
                 for neighbour in self._neighbours.values():
                     neighbour._has_late_loss |= neighbour._may_have_entries(log_path)
-            if replay.allows_holes:
-                self._flushed_ends[log_path] = replay.end_offset
-        return self._flushed_ends.get(log_path, 0)
 
     def forget_replay(self, log_path: str) -> None:
         """Record that a log is open or gone, so that nothing of its replay applies to a later one."""
-        self._flushed_ends.pop(log_path, None)
         self._failed_replays.pop(log_path, None)
 
     def _may_have_entries(self, log_path: str) -> bool:
@@ -164,7 +174,11 @@ class Journals:
         paths = [path for directory in sorted(directories) for path in list_journals(self._files, directory)]
         content = read_journals(self._files, paths)
         entries = content.by_link.get(marker.link_id, [])
-        return LogReplay(self._files, log_path, marker, entries, allows_holes=content.damaged_rounds > 0)
+        replay = LogReplay(self._files, log_path, marker, entries, allows_holes=content.damaged_rounds > 0)
+        if replay.allows_holes and entries:
+            replay.checkpoint_error = OSError(errno.EAGAIN, "it is damaged, so a checkpoint must come first")
+            self._failed_replays[log_path] = replay
+        return replay
 
     def disown_entries(self, log: Log) -> None:
         """Mark a new log whose name has had entries, so that a replay does not take it for another program's."""

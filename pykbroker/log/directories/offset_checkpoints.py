@@ -106,9 +106,10 @@ class OffsetCheckpointFile:
             self.offsets = offsets
 
     def raise_to(self, min_offsets: dict[TopicPartition, int]) -> None:
-        """Durably raise these entries. No write may be in progress."""
+        """Durably raise these entries. A write in progress may lack them, so its rename is cancelled."""
         raised = {key: offset for key, offset in min_offsets.items() if offset > self.offsets.get(key, 0)}
         if raised:
+            self._next = None
             self._files.atomic_write(self.path, format_offsets(self.offsets | raised))
             self.offsets = self.offsets | raised
 

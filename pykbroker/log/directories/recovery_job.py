@@ -105,10 +105,9 @@ class RecoveryJob:
         # `Log.open` would create an empty log in place of the missing one.
         if stored.directory.is_missing or not self._files.exists(path):
             raise OSError(errno.ENOENT, "the log was deleted, moved or unmounted", path)
-        flushed_end = stored.directory.journals.prepare_to_open(
+        stored.directory.journals.prepare_to_open(
             path, may_block=pace is not None, had_clean_shutdown=stored.directory.clean
         )
-        recovery_point = max(stored.recovery_point or 0, flushed_end) or None
         try:
             return Log.open(
                 self._files,
@@ -117,7 +116,7 @@ class RecoveryJob:
                 self._settings,
                 self._now_ms,
                 pool=pool,
-                recovery_point=recovery_point,
+                recovery_point=stored.recovery_point,
                 log_start_offset=stored.log_start_offset,
                 start_at_shutdown=stored.directory.starts_at_shutdown.get(self.key),
                 pace=pace,

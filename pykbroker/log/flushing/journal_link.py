@@ -50,7 +50,7 @@ def read_marker(files: Files, directory: str) -> Marker | None:
     return find_marker(name for name, _ in files.listdir(directory))
 
 
-def write_marker(files: Files, directory: str, marker: Marker, may_remove: bool = True) -> None:
+def write_marker(files: Files, directory: str, marker: Marker) -> None:
     """Give the log in `directory` this marker, in place of the one that it may have. The directory is not synced."""
     former = read_marker(files, directory)
     if former is None:
@@ -59,7 +59,7 @@ def write_marker(files: Files, directory: str, marker: Marker, may_remove: bool 
     try:
         files.rename(f"{directory}/{former.name}", f"{directory}/{marker.name}")
     except OSError as error:
-        if error.errno not in OUT_OF_SPACE or marker.limit or not may_remove:
+        if error.errno not in OUT_OF_SPACE or marker.limit:
             raise
         # XFS needs space even for a rename. No marker forbids a replay too, but a crash may then report a false loss.
         files.unlink(f"{directory}/{former.name}")

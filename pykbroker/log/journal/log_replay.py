@@ -50,6 +50,7 @@ class LogReplay:
 
     Attributes:
         allows_holes: Rounds are damaged, so an entry may start after the end of its segment.
+        checkpoint_error: Why the checkpoint lacks the recovery point that a log with holes needs. Its marker then stays.
         lost: The entries that the log lacks, and that must not be written.
     """
 
@@ -58,6 +59,7 @@ class LogReplay:
     marker: Marker
     entries: Sequence[JournalEntry]
     allows_holes: bool = False
+    checkpoint_error: OSError | None = None
     lost: Sequence[JournalEntry] = ()
     error: OSError | None = None
 
@@ -69,10 +71,12 @@ class LogReplay:
 
     def run(self) -> None:
         """Restore the segment and void the marker, or set `error`."""
+        if self.checkpoint_error is not None:
+            self.error = self.checkpoint_error
+            return
         try:
             self._restore_segment()
-            # A log with a hole needs its raised recovery point, which a disk that is this full cannot store.
-            write_marker(self.files, self.path, VOID_MARKER, may_remove=not self.allows_holes)
+            write_marker(self.files, self.path, VOID_MARKER)
             self.error = None
         except OSError as error:
             self.error = error

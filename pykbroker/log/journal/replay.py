@@ -11,7 +11,8 @@ Three things can prevent that:
   removed or replaced the records. The entries that the log lacks are reported as lost.
 - A round is damaged. The later ones are still written, and the logs count as flushed up to their end. So recovery treats a
   hole as it does any damage of flushed records: it keeps the other records, reports the offsets and marks the replica.
-  A log whose last entry was in that round is only shorter, so all logs that used the journal are named.
+  A log whose last entry was in that round is only shorter, so all logs that used the journal are named. A log stays
+  offline until the checkpoint has that end, because another startup would otherwise truncate it at the hole.
 
 After a loss, the journals are kept under names that startup ignores.
 """
@@ -81,9 +82,8 @@ class JournalReplay:
             try:
                 marker = read_marker(self._files, path)
             except OSError as error:
-                self._has_unreadable_log |= not isinstance(error, FileNotFoundError) or self._files.exists(
-                    path
-                )
+                is_absent = isinstance(error, FileNotFoundError) and not self._files.exists(path)
+                self._has_unreadable_log |= not is_absent
                 continue
             if marker is not None:
                 self._linked_names.append(name)

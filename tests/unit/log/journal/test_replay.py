@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import errno
 from dataclasses import replace
+from unittest.mock import patch
 
 import pytest
 
@@ -471,3 +472,27 @@ def test_moved_log_is_restored_after_a_startup_with_a_read_error(disk, log, monk
         patch.setattr(crashed, method, fail_for_prefix)
         assert [*start_log_manager(crashed, "/data", "/other").offline] == [("t", 0)]
     assert values_after_start(crashed.after_kill(), "/data", "/other") == {"t": [b"first", b"a", b"b"]}
+
+
+def damage_second_round(disk, journaling, log):
+    journaling.produce(log, b"c")
+    crashed = disk.after_crash()
+    crashed.inode(journaling.journal.path).data[BLOCK_BYTES + 100] ^= 1
+    return crashed
+
+
+def test_log_with_a_hole_stays_offline_until_its_recovery_point_is_checkpointed(disk, journaling, log):
+    crashed = damage_second_round(disk, journaling, log)
+    with patch.object(crashed, "atomic_write", side_effect=failure(errno.ENOSPC)):
+        assert [*start_log_manager(crashed).offline] == [("t", 0)]
+    log = start_log_manager(crashed.after_kill()).logs["t", 0]
+    assert (log.log_end_offset, log.damage.offsets) == (4, range(2, 3))
+
+
+def test_late_replay_of_a_damaged_journal_keeps_the_later_records_through_a_kill(disk, journaling, log):
+    crashed = damage_second_round(disk, journaling, log)
+    with patch("pykbroker.log.journal.replay.read_journals", side_effect=failure(errno.EIO)):
+        manager = start_log_manager(crashed)
+    assert recovered(manager, manager.create, "t", 0, TOPIC_ID, SETTINGS, 1000).log_end_offset == 4
+    log = start_log_manager(crashed.after_kill()).logs["t", 0]
+    assert (log.log_end_offset, log.damage.offsets) == (4, range(2, 3))
