@@ -73,9 +73,9 @@ groups:
         labels: {severity: critical}
         annotations: {summary: "{{ $value }} logs on {{ $labels.instance }} reject writes. Repair its disk, and then restart it."}
       - alert: DiskHangs
-        expr: pykbroker_disk_flush_running_seconds > 60
+        expr: pykbroker_disk_hanging > 0
         labels: {severity: critical}
-        annotations: {summary: "A flush of {{ $labels.path }} on {{ $labels.instance }} has been running for more than a minute."}
+        annotations: {summary: "The flushes of {{ $labels.path }} on {{ $labels.instance }} hang. Check its disk."}
       - alert: DiskAlmostFull
         expr: pykbroker_disk_free_bytes / pykbroker_disk_size_bytes < 0.15
         for: 5m

@@ -16,8 +16,6 @@ if TYPE_CHECKING:
     from pykbroker.api.services import Services
     from pykbroker.base.partition_ids import TopicPartition
 
-HANG_S = 60
-"""A slow disk takes seconds for a large flush. This is twice a producer's request timeout. alerts.yml repeats it."""
 DISK_FAILURES = (errno.EIO, errno.EROFS)  # Other errors, such as a full disk, pass without a repair.
 
 
@@ -39,11 +37,10 @@ def failed_logs(broker: Services) -> dict[TopicPartition, OSError]:
     return {key: error for key, error in errors.items() if is_assigned(key)}
 
 
-def flush_durations_s(broker: Services) -> dict[str, float]:
-    """Return how long the oldest running flush of each log directory has taken so far, or 0 if there is none."""
-    now_ms = broker.clock.monotonic_ms()
-    since_ms = broker.replicas.flusher.running_since_ms()
-    return {path: (now_ms - since_ms.get(path, now_ms)) / 1000 for path in broker.log_dirs.paths}
+def flush_duration_s(broker: Services, path: str) -> float:
+    """Return how long the oldest running flush of a log directory has taken so far, or 0 if there is none."""
+    since_ms = broker.replicas.flusher.running_since_ms(path)
+    return 0 if since_ms is None else (broker.clock.monotonic_ms() - since_ms) / 1000
 
 
 def failed_log_problems(broker: Services) -> list[str]:
@@ -62,13 +59,14 @@ def failed_log_problems(broker: Services) -> list[str]:
 
 def hanging_disk_problems(broker: Services) -> list[str]:
     return [
-        f"log directory {path} of this broker hangs: a flush has been running for {duration_s:.0f} s"
-        for path, duration_s in flush_durations_s(broker).items()
-        if duration_s > HANG_S
+        f"log directory {path} of this broker hangs: a flush has been running for {flush_duration_s(broker, path):.0f} s"
+        for path in broker.log_dirs.paths
+        if broker.replicas.flusher.is_hanging(path)
     ]
 
 
 def disk_health_metrics(broker: Services) -> Iterator[Family]:
+    paths = broker.log_dirs.paths
     yield gauge(
         "pykbroker_logs_rejecting_writes",
         "Number of this broker's logs that reject writes because their disk has failed.",
@@ -77,5 +75,10 @@ def disk_health_metrics(broker: Services) -> Iterator[Family]:
     yield gauge(
         "pykbroker_disk_flush_running_seconds",
         "How long the oldest running flush of the log directory has taken so far, or 0.",
-        [(labels(path=path), duration_s) for path, duration_s in flush_durations_s(broker).items()],
+        [(labels(path=path), flush_duration_s(broker, path)) for path in paths],
+    )
+    yield gauge(
+        "pykbroker_disk_hanging",
+        "1 while the flushes of the log directory hang, otherwise 0.",
+        [(labels(path=path), int(broker.replicas.flusher.is_hanging(path))) for path in paths],
     )

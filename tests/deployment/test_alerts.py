@@ -17,7 +17,7 @@ STORE, OUT_OF_SYNC = "pykbroker_metadata_store_connected", "pykbroker_quorum_vot
 FREE, EXPIRY = "pykbroker_disk_free_bytes", "pykbroker_certificate_expiry_timestamp_seconds"
 DAMAGED = "pykbroker_log_damaged"
 REJECTING = "pykbroker_logs_rejecting_writes"
-FLUSH_RUNNING = "pykbroker_disk_flush_running_seconds"
+HANGING = "pykbroker_disk_hanging"
 IDLE = "kafka_server_kafkarequesthandlerpool_requesthandleravgidle_percent"
 DAY_S = 86400  # promtool's clock starts at 0.
 
@@ -28,7 +28,7 @@ FOLLOWER = {
     "pykbroker_disk_size_bytes": 100,
     FREE: 16,
     REJECTING: 0,
-    FLUSH_RUNNING: 59,
+    HANGING: 0,
     IDLE: 0.11,
     EXPIRY: 15 * DAY_S,
 }
@@ -58,7 +58,7 @@ CASES = {
     "damaged replica": ((LEADER, FOLLOWER, FOLLOWER | {DAMAGED: 1}), "ReplicaDamaged"),
     "saturated broker": ((LEADER, FOLLOWER, FOLLOWER | {IDLE: 0.09}), "BrokerSaturated"),
     "failed flush": ((LEADER, FOLLOWER, FOLLOWER | {REJECTING: 1}), "LogsRejectWrites"),
-    "hanging disk": ((LEADER, FOLLOWER, FOLLOWER | {FLUSH_RUNNING: 61}), "DiskHangs"),
+    "hanging disk": ((LEADER, FOLLOWER, FOLLOWER | {HANGING: 1}), "DiskHangs"),
     "full disk": ((LEADER, FOLLOWER, FOLLOWER | {FREE: 14}), "DiskAlmostFull"),
     "old certificate": ((LEADER, FOLLOWER, FOLLOWER | {EXPIRY: 13 * DAY_S}), "CertificateExpiresSoon"),
 }

@@ -26,6 +26,7 @@ from pykbroker.base.machine.threads import run_abandonable
 from pykbroker.log.fencing import LogToken
 from pykbroker.log.segments.cold_data import IndexLoad, Load, index_loads
 from pykbroker.log.segments.segment import LogSegment
+from pykbroker.server.partitions.hang_checks import HangChecks
 
 if TYPE_CHECKING:
     from pykbroker.server.partitions.partition import Partition
@@ -38,7 +39,6 @@ BYTES_PER_TURN = 2 * 1024 * 1024
 MAX_TURNS_PER_REQUEST = 16
 LOAD_ROUNDS = 2  # The indexes come first, because they locate the records.
 MAX_LOADS_PER_ROUND = 256  # Many more indexes would evict each other.
-HANG_CHECKS = 8  # in each timeout. A pause of the process or of the event loop counts as only one.
 HANDOVER_S = 2.0  # for the report of a hanging disk to reach the controller
 SEARCH_BYTES = 64 * 1024
 
@@ -121,13 +121,12 @@ class ColdDataLoader:
     async def _cancel_if_hanging(
         self, load: Load, directory: DirectoryThreads, timeout: trio.CancelScope
     ) -> None:
-        idle_checks = 0
-        while idle_checks < HANG_CHECKS:
-            before = directory.progress
-            await trio.sleep(self._hang_timeout_s / HANG_CHECKS)
+        checks = HangChecks(self._hang_timeout_s, directory.progress)
+        while not checks.is_hanging:
+            await trio.sleep(checks.interval_s)
             if load.poll_progress():
                 directory.progress += 1
-            idle_checks = 0 if directory.progress != before else idle_checks + 1
+            checks.record(directory.progress)
         timeout.cancel()
 
     async def _run(self, read: ColdRead, directory: DirectoryThreads) -> bool:

@@ -11,6 +11,7 @@ the leader is alone and rejects writes.
    elects other leaders and removes those replicas from their ISRs.
 4. Every few seconds the broker repeats the failed reads and writes a probe file. When that succeeds, it uses the logs
    again and notifies the controller a second time, because only then does Kafka's controller consider them online.
+   A directory is not probed while its flushes hang (flush_watchdog.py), because the probe file may be unaffected.
 
 A replica that is the only ISR member stays the leader. Its data can be read, and writes succeed once there is free space. If
 another replica joins the ISR first, the controller is notified as in step 2. server/upkeep/full_disks.py frees the space.
@@ -55,6 +56,7 @@ class FailedLogDirs:
         partitions: Returns the open partitions.
         update_fetcher: Starts or stops fetching for a partition.
         reopen: See `ReplicaManager.reopen`.
+        has_hanging_flushes: See `LogFlusher.is_hanging`.
     """
 
     def __init__(
@@ -66,7 +68,9 @@ class FailedLogDirs:
         files: Files,
         threads: Threads,
         reopen: Callable[[Partition], object] = lambda _: None,
+        has_hanging_flushes: Callable[[str], bool] = lambda _: False,
     ) -> None:
+        self._has_hanging_flushes = has_hanging_flushes
         self._reopen = reopen
         self._store = store
         self._broker_id = broker_id
@@ -98,6 +102,18 @@ class FailedLogDirs:
                 logger.error(
                     "Log directory %s hangs: other brokers take over its partitions where possible", directory
                 )
+
+    def on_flushes_hanging(self, directory: str) -> None:
+        """Take a directory's replicas offline. Call this repeatedly during the hang, because the partitions change."""
+        self._probe_interval_s = MIN_PROBE_INTERVAL_S
+        self.take_directory_offline(directory)
+        for partition in self._partitions():
+            if (
+                partition.is_leader
+                and directory_of(partition) == directory
+                and self._must_leave_isr(partition)
+            ):
+                self._changed.set()  # Other replicas may have joined the ISR since the last notification.
 
     def _on_log_failure(self, partition: Partition, error: OSError) -> None:
         if partition.is_offline and self._must_leave_isr(partition):
@@ -242,6 +258,8 @@ class FailedLogDirs:
 
     async def _probe(self, directory: str) -> bool:
         """Bring a directory back online if it has recovered, and return whether it has."""
+        if self._has_hanging_flushes(directory):
+            return False
         offline = [each for each in self._recoverable() if directory_of(each) == directory]
         readable = [each for each in offline if await self._is_readable(each)]
         if offline and not readable and directory not in self._full_dirs:
@@ -249,6 +267,8 @@ class FailedLogDirs:
         try:
             await self._threads.run(write_probe, self._files, directory)
         except OSError:
+            return False
+        if self._has_hanging_flushes(directory):  # The hang has begun during the probe.
             return False
         self._failed_dirs.discard(directory)
         if directory in self._full_dirs:

@@ -34,6 +34,7 @@ from pykbroker.log.journal.ring import Journal, Round
 from pykbroker.log.journal.rounds import JOURNAL_ID_BYTES, MAX_ENTRY_OVERHEAD
 from pykbroker.log.log import Log
 from pykbroker.server.partitions.flush_status import Flushable
+from pykbroker.server.partitions.flush_watchdog import FlushWatchdog
 from pykbroker.server.partitions.round_pacer import RoundPacer
 from zk.disk_reserve import OUT_OF_SPACE
 
@@ -71,15 +72,14 @@ class Tail(NamedTuple):
 
 
 class JournalWriter:
-    """Writes the journal of `directory`, while `run` runs.
+    """Writes the journal of `directory`, while `run` runs."""
 
-    Attributes:
-        round_began_ms: The monotonic time at which the running round began, or None if there is none.
-    """
-
-    def __init__(self, directory: LogDir, flusher: Flusher, clock: Clock, threads: Threads) -> None:
+    def __init__(
+        self, directory: LogDir, flusher: Flusher, watchdog: FlushWatchdog, clock: Clock, threads: Threads
+    ) -> None:
         self._directory = directory
         self._flusher = flusher
+        self._watchdog = watchdog
         self._clock = clock
         self._threads = threads
         self._small_flushes_ms: deque[int] = deque(maxlen=MIN_SMALL_FLUSHES)
@@ -92,7 +92,7 @@ class JournalWriter:
         self._round_count = 0
         self._pacer = RoundPacer()
         self._is_pausing = False
-        self.round_began_ms: int | None = None
+        self._is_round_running = False
 
     @property
     def is_idle(self) -> bool:
@@ -118,7 +118,7 @@ class JournalWriter:
 
     def start_round(self) -> None:
         """Begin the next round or the pause before it, unless one of them is running."""
-        if self.round_began_ms is not None or self._is_pausing:
+        if self._is_round_running or self._is_pausing:
             return
         if self._waiting and (pause_ns := self._pacer.begin_pause(self._clock.work_ns())):
             self._is_pausing = self._flusher.start_pause(pause_ns / 1e9, self._end_pause)
@@ -140,10 +140,11 @@ class JournalWriter:
             journal.add_log(link, log)
             self._partitions[link] = partition
         written = journal.begin_round([tail.entry for tail in self._tails])
-        self.round_began_ms = self._clock.monotonic_ms()
+        self._is_round_running = True
         self._pacer.begin_round(self._clock.work_ns())
         self._round_count += 1
-        self._flusher.start_work(written.write, partial(self._end_round, journal, written))
+        number = self._watchdog.begin_flush()
+        self._flusher.start_work(written.write, partial(self._end_round, journal, written, number))
         if 2 * journal.unflushed_bytes >= journal.size:
             self._needs_checkpoint.set()
 
@@ -173,10 +174,11 @@ class JournalWriter:
                 break
         self._waiting = dict.fromkeys(waiting)
 
-    def _end_round(self, journal: Journal, written: Round, error: OSError | None) -> None:
+    def _end_round(self, journal: Journal, written: Round, number: int, error: OSError | None) -> None:
+        self._watchdog.end_flush(number)
         ended = self._tails
         self._tails = []
-        self.round_began_ms = None
+        self._is_round_running = False
         if error is None:
             journal.end_round(written)
             for partition, log, link, entry in ended:
@@ -246,7 +248,7 @@ class JournalWriter:
                 await trio.sleep(RETRY_S)
 
         # The last round may have begun after that checkpoint, or still be running.
-        while self.round_began_ms is not None or journal.logs:
+        while self._is_round_running or journal.logs:
             await trio.sleep(RETRY_S)
             await self._checkpoint(journal)
         while journals.current is not None:

@@ -8,7 +8,7 @@ flush, and the partition wakes them when it has ended. If the log directory's jo
     state of a partition    means                                           leaves it when
     idle                    no flush is requested                           `request` is called
     waiting                 it waits for the journal's next round           that round begins, and covers the log's end
-    queued                  it waits for one of MAX_RUNNING_FLUSHES jobs    its job begins, and covers the log's end
+    queued                  it waits for one of its directory's jobs        its job begins, and covers the log's end
     running                 a worker thread syncs its files or its round    that ends; it waits or is queued again if it was
                                                                             requested meanwhile
 
@@ -24,6 +24,8 @@ Invariants:
    begin, for example for lack of file descriptors, succeeds at a retry.
 4. Committing records needs no free space. If a full disk rejects the indexes or the leader epochs, the job syncs only the
    segments. Otherwise the records could be neither read nor deleted.
+5. Each log directory has its own queue and its own share of the jobs and threads. So a disk that hangs (flush_watchdog.py)
+   delays no flush on another one.
 
 Example: a flush takes 8 ms. One record arrives, and its job begins. During the next 8 ms, 500 more arrive on several
 connections, and the first of them requests the next flush. The first job commits one record, and the second one 500.
@@ -42,6 +44,7 @@ from functools import partial
 import trio
 
 from pykbroker.base.machine import system
+from pykbroker.base.machine.block_device import find_write_counter
 from pykbroker.base.machine.clock import Clock
 from pykbroker.base.machine.poller import Poller
 from pykbroker.base.machine.threads import MAX_PARALLEL_THREADS, OnDone, Threads, Worker
@@ -49,11 +52,22 @@ from pykbroker.log.directories.log_manager import LogManager
 from pykbroker.log.flushing.flush import FlushJob
 from pykbroker.log.log import Log
 from pykbroker.server.partitions.flush_status import Flushable, FlushCall
+from pykbroker.server.partitions.flush_watchdog import FlushWatchdog
 from pykbroker.server.partitions.journal_writer import JournalWriter
 from zk.disk_reserve import OUT_OF_SPACE
 
-MAX_RUNNING_FLUSHES = MAX_PARALLEL_THREADS
+MAX_JOBS_PER_DIRECTORY = MAX_PARALLEL_THREADS
 RETRY_S = 1.0
+
+
+@dataclass(slots=True)
+class DirectoryFlushes:
+    """The flushes of one log directory. `job_count` counts its running jobs."""
+
+    writer: JournalWriter
+    watchdog: FlushWatchdog
+    queue: deque[Flushable] = field(default_factory=deque)
+    job_count: int = 0
 
 
 @dataclass(slots=True)
@@ -62,27 +76,44 @@ class Flush:
 
     Attributes:
         end_offset: The log end offset at the beginning.
+        number: The job's number in the directory's watchdog.
         calls_error: Why the job syncs only the segments, which is not enough for `calls`.
         successors: The partitions that wait for this job's log (invariant 1).
     """
 
     partition: Flushable
     log: Log
+    directory: DirectoryFlushes
     end_offset: int
     calls: list[FlushCall]
+    number: int = 0
     calls_error: OSError | None = None
     successors: list[Flushable] = field(default_factory=list)
 
 
 class LogFlusher:
-    """Runs the flushes of all partitions, while `run` runs."""
+    """Runs the flushes of all partitions, while `run` runs. See `FlushWatchdog` for `on_hanging`."""
 
-    def __init__(self, clock: Clock, threads: Threads, log_dirs: LogManager) -> None:
+    def __init__(
+        self,
+        clock: Clock,
+        threads: Threads,
+        log_dirs: LogManager,
+        session_timeout_ms: int,
+        on_hanging: Callable[[str], None],
+    ) -> None:
         self._clock = clock
         self._threads = threads
-        self._max_jobs = min(log_dirs.pool.max_flushes, MAX_RUNNING_FLUSHES)
-        self._writers = {each.path: JournalWriter(each, self, clock, threads) for each in log_dirs.dirs}
-        self._queue: deque[Flushable] = deque()
+        self._directories: dict[str, DirectoryFlushes] = {}
+        for log_dir in log_dirs.dirs:
+            device_writes = find_write_counter(log_dirs.files, log_dir.path)
+            watchdog = FlushWatchdog(log_dir.path, clock, session_timeout_ms, device_writes, on_hanging)
+            writer = JournalWriter(log_dir, self, watchdog, clock, threads)
+            self._directories[log_dir.path] = DirectoryFlushes(writer, watchdog)
+
+        # The jobs of all directories pin their files in one pool.
+        pool_share = max(1, log_dirs.pool.max_flushes // len(log_dirs.dirs))
+        self._max_jobs_per_directory = min(pool_share, MAX_JOBS_PER_DIRECTORY)
         self._running: dict[Log, Flush] = {}
         self._failed: dict[Flushable, None] = {}
         self._retry_at = math.inf
@@ -94,20 +125,19 @@ class LogFlusher:
 
     @property
     def is_idle(self) -> bool:
-        return not (self._queue or self._running) and all(each.is_idle for each in self._writers.values())
+        directories = self._directories.values()
+        return not self._running and all(not each.queue and each.writer.is_idle for each in directories)
 
     def is_flushing(self, log: Log) -> bool:
-        return log in self._running or self._writer_of(log).is_writing(log)
+        return log in self._running or self._directory_of(log).writer.is_writing(log)
 
-    def running_since_ms(self) -> dict[str, int]:
-        """Return the monotonic time at which the oldest running job or round began, for each log directory that has one."""
-        oldest: dict[str, int] = {}
-        for log, flush in self._running.items():  # in the order of their beginning
-            oldest.setdefault(log.path.rpartition("/")[0], flush.partition.flush_status.last_flush_ms)
-        for path, writer in self._writers.items():
-            if (began_ms := writer.round_began_ms) is not None:
-                oldest[path] = min(began_ms, oldest.get(path, began_ms))
-        return oldest
+    def is_hanging(self, path: str) -> bool:
+        """Return whether the flushes of this log directory hang."""
+        return self._directories[path].watchdog.is_hanging
+
+    def running_since_ms(self, path: str) -> int | None:
+        """Return the monotonic time at which the oldest running job or round of this log directory began, if any."""
+        return self._directories[path].watchdog.running_since_ms
 
     def request(self, partition: Flushable) -> None:
         """Flush the partition's log soon, if that is still due then. This calls nothing of the partition."""
@@ -123,8 +153,8 @@ class LogFlusher:
 
     def on_log_replaced(self, partition: Flushable) -> None:
         """Pass a partition's request on to the log directory of its new log. This calls nothing of the partition."""
-        for writer in self._writers.values():
-            writer.withdraw(partition)
+        for directory in self._directories.values():
+            directory.writer.withdraw(partition)
         if partition.flush_status.is_requested:
             self._enqueue(partition)
 
@@ -152,15 +182,17 @@ class LogFlusher:
     def use_poller(self, poller: Poller) -> None:
         """Begin and end the jobs in the poller's turns. Until then, and in a simulation, each job has a task."""
         self._poller = poller
-        self._worker = self._threads.worker(poller, self._max_jobs + len(self._writers))
+        threads_per_directory = self._max_jobs_per_directory + 1  # one for its rounds
+        self._worker = self._threads.worker(poller, threads_per_directory * len(self._directories))
 
     async def run(self) -> None:
         """Begin the jobs that were requested outside of the poller's turn, and retry. Cancelling waits for all jobs."""
         try:
             async with trio.open_nursery() as nursery:
                 self._nursery = nursery
-                for writer in self._writers.values():
-                    nursery.start_soon(writer.run)
+                for directory in self._directories.values():
+                    nursery.start_soon(directory.writer.run)
+                    nursery.start_soon(directory.watchdog.run)
                 try:
                     while True:
                         await self._start_jobs_and_sleep()
@@ -183,8 +215,8 @@ class LogFlusher:
             self.request(partition)
         self._failed.clear()
 
-    def _writer_of(self, log: Log) -> JournalWriter:
-        return self._writers[log.path.rpartition("/")[0]]
+    def _directory_of(self, log: Log) -> DirectoryFlushes:
+        return self._directories[log.path.rpartition("/")[0]]
 
     def _request_job(self, partition: Flushable) -> None:
         """Request the job for the partition's calls."""
@@ -194,7 +226,7 @@ class LogFlusher:
             self.request(partition)
 
     def _enqueue(self, partition: Flushable) -> None:
-        if not partition.flush_status.calls and self._writer_of(partition.log).offer(partition):
+        if not partition.flush_status.calls and self._directory_of(partition.log).writer.offer(partition):
             self.schedule_start()
         else:
             self.enqueue_job(partition)
@@ -205,7 +237,7 @@ class LogFlusher:
             running.successors.append(partition)
             return
 
-        self._queue.append(partition)
+        self._directory_of(partition.log).queue.append(partition)
         self.schedule_start()
 
     def schedule_start(self) -> None:
@@ -216,21 +248,28 @@ class LogFlusher:
 
     def _start_jobs(self, _ended: bool = False) -> bool:
         if self._nursery is not None:
-            for writer in self._writers.values():
-                writer.start_round()
+            for directory in self._directories.values():
+                directory.writer.start_round()
         self._is_start_scheduled = False
-        while self._queue and len(self._running) < self._max_jobs and self._nursery is not None:
-            partition = self._queue.popleft()
+        for directory in self._directories.values():
+            self._start_queued_jobs(directory)
+        return False
+
+    def _start_queued_jobs(self, directory: DirectoryFlushes) -> None:
+        while directory.queue and directory.job_count < self._max_jobs_per_directory:
+            if self._nursery is None:
+                return
+            partition = directory.queue.popleft()
             status = partition.flush_status
-            if partition.log in self._running:
+            has_moved = self._directory_of(partition.log) is not directory
+            if has_moved or partition.log in self._running:
                 self.enqueue_job(partition)
             elif status.is_requested and not status.is_paused:
                 status.is_requested = False
                 if status.calls or (partition.is_flush_due and not partition.closed):
-                    self._begin(partition, self._nursery)
+                    self._begin(partition, directory, self._nursery)
                 else:
                     partition.on_flush_ended()  # A former partition's job may have flushed the same log.
-        return False
 
     def start_work(self, work: Callable[[], None], done: OnDone) -> None:
         """Run `work` in a thread, and then call `done` with its OSError or None."""
@@ -255,15 +294,15 @@ class LogFlusher:
             self._worker.start(partial(system.time.sleep, seconds), done)
         return self._worker is not None
 
-    def _begin(self, partition: Flushable, nursery: trio.Nursery) -> None:
+    def _begin(self, partition: Flushable, directory: DirectoryFlushes, nursery: trio.Nursery) -> None:
         log = partition.log
         status = partition.flush_status
-        flush = Flush(partition, log, log.log_end_offset, status.calls)
+        flush = Flush(partition, log, directory, log.log_end_offset, status.calls)
         status.calls = []
         status.last_flush_ms = self._clock.monotonic_ms()
         # The flushes of a recovery precede the poller, and do not show that clients need a journal.
         if self._poller is not None and not flush.calls:
-            self._writer_of(log).prepare_flush(log, len(self._queue))
+            directory.writer.prepare_flush(log, len(directory.queue))
 
         try:
             job = create_job(flush)
@@ -278,6 +317,8 @@ class LogFlusher:
             return
 
         self._running[log] = flush
+        directory.job_count += 1
+        flush.number = directory.watchdog.begin_flush()
         if self._worker is None:
             nursery.start_soon(self._run_in_task, flush, job)
         else:
@@ -294,6 +335,8 @@ class LogFlusher:
     def _end(self, flush: Flush, job: FlushJob, error: OSError | None) -> None:
         partition = flush.partition
         del self._running[flush.log]
+        flush.directory.job_count -= 1
+        flush.directory.watchdog.end_flush(flush.number)
         flush.log.end_flush(job)
 
         if error is None or flush.log is not partition.log:
@@ -304,7 +347,7 @@ class LogFlusher:
 
         for successor in flush.successors:
             self._enqueue(successor)
-        if self._queue and not self._is_start_scheduled:
+        if flush.directory.queue and not self._is_start_scheduled:
             self._start_jobs()
 
     def _succeed(self, flush: Flush, end_offset: int) -> None:

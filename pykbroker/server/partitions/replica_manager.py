@@ -104,7 +104,8 @@ class ReplicaManager:
         self.logs = ReplicaLogs(log_dirs, broker_id, clock)
         self.settings = PartitionSettings(config, lambda topic: self._topics.get(topic, {}).values())
         self.checkpointer = Checkpointer(log_dirs, threads, self.on_disk_error)
-        self.flusher = LogFlusher(clock, threads, log_dirs)
+        session_timeout_ms = config.integer("zookeeper.session.timeout.ms")
+        self.flusher = LogFlusher(clock, threads, log_dirs, session_timeout_ms, self._on_flushes_hanging)
         self._log_dirs = log_dirs
         self._clock = clock
         self._threads = threads
@@ -142,7 +143,7 @@ class ReplicaManager:
             backlogs=FlushBacklogs(clock),
             check_isr=lambda topic, index: self.check_isr(self._topics[topic][index]),
             damaged=self.damaged,
-            cold_data=ColdDataLoader(config.integer("zookeeper.session.timeout.ms")),
+            cold_data=ColdDataLoader(session_timeout_ms),
             caps_min_isr=config.behavior.caps_min_isr,
             is_temporary=is_temporary,
         )
@@ -458,6 +459,10 @@ class ReplicaManager:
         self.on_disk_error(error)
         if self.failed_log_dirs is not None:
             self.failed_log_dirs.on_failure(partition, error)
+
+    def _on_flushes_hanging(self, path: str) -> None:
+        if self.failed_log_dirs is not None:
+            self.failed_log_dirs.on_flushes_hanging(path)
 
     def log_ends(self, keys: Iterable[TopicPartition]) -> dict[TopicPartition, tuple[int, int]]:
         """Return the last record's leader epoch and the log end offset of each of these logs that can be opened."""

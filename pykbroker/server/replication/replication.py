@@ -144,6 +144,7 @@ class Replication:
             broker.world.files,
             broker.world.threads,
             replicas.reopen,
+            replicas.flusher.is_hanging,
         )
         self._isr_manager = IsrManager(
             lambda: list(replicas),

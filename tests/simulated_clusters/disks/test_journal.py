@@ -171,7 +171,7 @@ async def test_hanging_round_is_reported_as_a_running_flush(cluster, monkeypatch
     monkeypatch.setattr(broker.replicas.flusher, "start_work", lambda work, done: None)
     with trio.move_on_after(5):
         await cluster.produce("t", b"v")
-    [began_ms] = broker.replicas.flusher.running_since_ms().values()
+    began_ms = broker.replicas.flusher.running_since_ms("/data/log")
     assert broker.clock.monotonic_ms() - began_ms > 4_000
     cluster.kill(0)
 

@@ -10,7 +10,7 @@ import pytest
 import trio
 
 from pykbroker.log.flushing.flush import FlushJob
-from pykbroker.metrics.disk_health import HANG_S
+from pykbroker.server.partitions.flush_watchdog import MIN_BLIND_TIMEOUT_S
 from pykbroker.testing.simulated.disk import MemoryFile, failure
 from pykbroker.testing.simulated.threads import InlineThreads
 from pykbroker.testing.simulated.world import MemoryWorld
@@ -24,6 +24,7 @@ from wire.records.record import Record, build_batch
 METRICS_PORT = {"pykbroker.metrics.listen": f"b0:{PORT}"}
 REJECTING = "pykbroker_logs_rejecting_writes"
 FLUSH_RUNNING = "pykbroker_disk_flush_running_seconds"
+HANGING = "pykbroker_disk_hanging"
 BATCH = build_batch([Record(0, 1000, None, b"value")])
 
 
@@ -99,19 +100,22 @@ async def test_hanging_flush_fails_health_and_in_sync_but_a_slow_one_does_not(wo
             patch.setattr(InlineThreads, "run", hang_in_flushes)
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(broker.replicas.flusher.flush, partition)
-                await trio.sleep(HANG_S - 5)  # The time is virtual.
+                await trio.sleep(MIN_BLIND_TIMEOUT_S - 5)  # The time is virtual.
                 while_slow = await failing_probes(world)
-                await trio.sleep(10)
+                await trio.sleep(20)
                 while_hanging = await failing_probes(world)
                 running_s = await metric(world, FLUSH_RUNNING, path="/data/log")
+                hanging = await metric(world, HANGING, path="/data/log")
                 released.set()
 
         assert while_slow == {}
         assert [*while_hanging] == ["/in-sync", "/health"]
         assert while_hanging["/health"].startswith("log directory /data/log of this broker hangs")
-        assert running_s > HANG_S
+        assert running_s > MIN_BLIND_TIMEOUT_S
+        assert hanging == 1
         assert await failing_probes(world) == {}
         assert await metric(world, FLUSH_RUNNING, path="/data/log") == 0
+        assert await metric(world, HANGING, path="/data/log") == 0
 
 
 @in_world()
