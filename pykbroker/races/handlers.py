@@ -26,6 +26,7 @@ from pykbroker.log.batches.validate import header_of
 from pykbroker.races.catalog import Race
 from pykbroker.races.images import TOPIC_RACES
 from pykbroker.races.pending import Change
+from pykbroker.server.partitions.batch_order import record_rejected_batch
 from pykbroker.server.peers.client_ids import OBSERVER_CLIENT_ID, is_broker_client
 from wire.contents import errors_in
 from wire.errors import ErrorCode
@@ -179,7 +180,7 @@ def record_rejected_batches(call: Call, request: Any, error: ApiError) -> None:
                 partition = broker.replicas.partition(
                     topic_of(topic, broker.metadata.image.topic_names), data.index
                 )
-                partition.record_rejection(header_of(data.records), error)
+                record_rejected_batch(partition, header_of(data.records), error)
             except ApiError:  # This broker would reject the later batches too.
                 continue
 

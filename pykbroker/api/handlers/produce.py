@@ -2,8 +2,8 @@
 
     acks=1    respond after the write; but while another broker may have been elected leader, first wait until
               this broker's leadership is confirmed or the batch is committed (server/partitions/roles.py)
-    acks=-1   respond when the high watermark has passed the batch, or after timeout_ms; if the ISR is this broker
-              alone, that takes a flush (server/partitions/partition.py)
+    acks=-1   respond when the high watermark has passed the batch, or after timeout_ms; that takes the fetches of
+              the in-sync followers, and this broker's flush (server/partitions/flush_rule.py)
     acks=0    send no response; if an append fails, close the connection so that the producer notices
 
 Whatever `acks` is, a request also waits for its flush if producers write faster than the disk (producing/backpressure.py).

@@ -1,9 +1,10 @@
 """Append the batches of a Produce request in order, without blocking the event loop.
 
-Nearly every request is appended without a wait. There are two exceptions:
+Nearly every request is appended without a wait. There are three exceptions:
 
 - A batch has very many records or bytes, or is unusually compressed. A worker thread validates it, and also writes it if it
   is large (log/batches/batch_file.py).
+- A batch's partition is about to get another leader (holding.py).
 - The request has so many partitions that its turn of about a millisecond is over, and other connections must run.
 
 The connection's next request waits meanwhile, so its batches stay in order. Appending removes the records from the request,
@@ -18,10 +19,12 @@ from functools import partial
 import trio
 
 from pykbroker.api.eager import eager
-from pykbroker.api.producing.appender import Appender, SlowBatch
+from pykbroker.api.producing.appender import Appender, HeldBatch, SlowBatch
+from pykbroker.api.producing.holding import wait_while_held
 from pykbroker.api.producing.verification import TransactionGuard
 from pykbroker.errors import ApiError
 from pykbroker.log.batches.validate import header_of
+from pykbroker.server.partitions.partition import Partition
 from wire.messages.produce import PartitionProduceResponse, TopicProduceData
 from wire.records.batch import BatchHeader
 
@@ -51,6 +54,9 @@ async def append_batches(appender: Appender) -> None:
 
             header = header_of(data.records) if headers is None else next(headers)
             row = appender.append(topic, data.index, data.records, header)  # type: ignore[arg-type]
+            while isinstance(row, HeldBatch):
+                await hold(appender, row.partition)
+                row = appender.append(topic, data.index, data.records, header)  # type: ignore[arg-type]
             if isinstance(row, SlowBatch):
                 row = await append_slow_batch(appender, topic, header, row)
 
@@ -66,6 +72,15 @@ async def let_others_run(appender: Appender) -> None:
     """Yield to other connections. If the transaction ends meanwhile, its remaining batches are rejected."""
     with closing(TransactionGuard(appender.ctx, appender.verification)) as guard:
         await appender.ctx.run_in_task(trio.lowlevel.checkpoint)
+        guard.recheck()
+
+
+@eager
+async def hold(appender: Appender, partition: Partition) -> None:
+    """Wait for a change of the leader. If the transaction ends meanwhile, its remaining batches are rejected."""
+    ctx = appender.ctx
+    with closing(TransactionGuard(ctx, appender.verification)) as guard:
+        await ctx.run_in_task(wait_while_held, partition, ctx.broker.metadata)
         guard.recheck()
 
 
@@ -89,6 +104,8 @@ async def append_slow_batch(
             checked = await ctx.run_decompression(validate, partition.log.rules.decompression_limit)
         except ApiError as invalid:
             return appender.reject_batch(topic, partition, records, header, guard.recheck() or invalid)
+        while appender.must_hold(partition):
+            await ctx.run_in_task(wait_while_held, partition, ctx.broker.metadata)
         transaction_error = guard.recheck()
 
     if transaction_error is not None:

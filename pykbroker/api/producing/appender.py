@@ -9,6 +9,7 @@ from pykbroker.api.context import Context
 from pykbroker.api.partitions import PARTITION_ERRORS, error_code_of
 from pykbroker.api.producing.checks import ACKS_ALL, VALID_ACKS, check_batch
 from pykbroker.api.producing.errors import FIRST_VERSION_WITH_TOPIC_IDS, error_row, log_start_for_error
+from pykbroker.api.producing.holding import is_held
 from pykbroker.api.producing.verification import Verification
 from pykbroker.errors import ApiError
 from pykbroker.log.batches.validate import (
@@ -19,6 +20,8 @@ from pykbroker.log.batches.validate import (
     ValidatedBatch,
     validate_batch,
 )
+from pykbroker.log.state.epochs import NO_EPOCH
+from pykbroker.server.partitions.batch_order import check_rejected_batches, record_rejected_batch
 from pykbroker.server.partitions.partition import Partition
 from wire.errors import ErrorCode
 from wire.messages.produce import (
@@ -49,6 +52,12 @@ class SlowBatch(NamedTuple):
 
     partition: Partition
     records: bytes | memoryview
+
+
+class HeldBatch(NamedTuple):
+    """A batch that must wait for a change of its partition's leader, and then be passed to `Appender.append` again."""
+
+    partition: Partition
 
 
 class Appender:
@@ -82,8 +91,8 @@ class Appender:
 
     def append(
         self, topic: TopicProduceData, index: int, records: bytes | memoryview, header: BatchHeader | None
-    ) -> PartitionProduceResponse | SlowBatch:
-        """Check and append one batch, and return its row. After a `SlowBatch`, nothing has happened yet."""
+    ) -> PartitionProduceResponse | SlowBatch | HeldBatch:
+        """Check and append one batch, and return its row. After any other result, nothing has happened yet."""
         ctx = self.ctx
         acks = self.request.acks
         try:
@@ -94,6 +103,8 @@ class Appender:
         except PARTITION_ERRORS as error:
             self.record_rejection_during_recovery(topic, index, header)
             return self.reject(topic, index, error)
+        if partition.yielding.leader_epoch != NO_EPOCH and self.must_hold(partition):
+            return HeldBatch(partition)
         try:
             # A small, plain batch for an ordinary topic passes `check_batch`, and is quick to validate.
             needs_checks = (
@@ -124,6 +135,10 @@ class Appender:
             # The append finds the defect again. It reports the partition's own errors first, and counts the failure.
             checked = None
         return self.write(topic, partition, records, header, checked)
+
+    def must_hold(self, partition: Partition) -> bool:
+        """A producer with `acks=0` retries nothing, so its batch has a better chance in this leader's log."""
+        return self.request.acks != 0 and is_held(partition)
 
     def _defer(
         self,
@@ -174,15 +189,19 @@ class Appender:
             self.ctx.client.is_served_alone = True
         base_offset, last_offset, append_time_ms, log_start_offset, _, size = appended
         row = new_partition_response(partition.index, 0, base_offset, append_time_ms, log_start_offset)
-        if partition.high_watermark <= last_offset and (acks == ACKS_ALL or partition.delays_acks()):
-            self.pending.append(PendingAck(partition, last_offset + 1, partition.log.truncations, row))
+        end_offset = last_offset + 1
+        is_uncommitted = partition.high_watermark < end_offset
+        if is_uncommitted and acks and (acks == ACKS_ALL or not partition.may_acknowledge(end_offset)):
+            self.pending.append(PendingAck(partition, end_offset, partition.log.truncations, row))
+            if header is None or header.producer_id < 0:
+                partition.yielding.record_awaited(end_offset)
 
         backlog = partition.backlog.directory
         if backlog.byte_count > backlog.bound_bytes and partition.needs_flush:
             client = self.ctx.client
             client.backlog_allowance_bytes -= size
             if client.backlog_allowance_bytes < 0:
-                self.backlogged.append((partition, last_offset + 1))
+                self.backlogged.append((partition, end_offset))
         return row
 
     def reject_batch(
@@ -196,7 +215,7 @@ class Appender:
         """Like `reject`, for a batch that has reached its partition."""
         row = self.reject(topic, partition.index, error)
         row.log_start_offset = log_start_for_error(partition, records, error)
-        partition.record_rejection(header, error)
+        record_rejected_batch(partition, header, error)
         if error_code_of(error) == ErrorCode.INVALID_TIMESTAMP:
             # The broker's clock may be the wrong one, and many clients show only the error code.
             connection = self.ctx.connection
@@ -225,7 +244,7 @@ class Appender:
         """Like `reject`, for a transactional batch that has failed its verification."""
         if error.code is ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER:  # In Kafka the log raises this error.
             try:
-                partition.check_rejected_batches(header)
+                check_rejected_batches(partition, header)
             except ApiError as earlier:
                 error = earlier
         elif error.code is not ErrorCode.NOT_LEADER_OR_FOLLOWER:

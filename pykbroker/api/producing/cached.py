@@ -12,7 +12,7 @@ from contextlib import suppress
 from pykbroker.api.bound_apis import LARGE_REQUEST_BYTES, BoundApi, Cache, CacheResult, Encoded
 from pykbroker.api.context import Context
 from pykbroker.api.producing.acks import delay_response
-from pykbroker.api.producing.appender import Appender, SlowBatch
+from pykbroker.api.producing.appender import Appender, HeldBatch, SlowBatch
 from pykbroker.api.producing.backpressure import respond_after_backlog
 from pykbroker.api.producing.responses import build_response
 from pykbroker.api.recovering_logs import is_unopened
@@ -28,6 +28,7 @@ from wire.messages.produce import (
 
 UNCACHED_PRODUCES = 16  # After so many requests that did not match, the next one becomes the template.
 MAX_NAME_CHARS = 249  # This bounds the memory of a template.
+NOT_APPENDED = (SlowBatch, HeldBatch)
 
 
 class Template:
@@ -77,7 +78,7 @@ class CachedProduces(Cache):
         if is_unopened(ctx, topic.name or topic.topic_id, data.index):
             return None
         row = appender.append(topic, data.index, data.records, header_of(data.records))
-        if isinstance(row, SlowBatch):
+        if isinstance(row, NOT_APPENDED):
             return None
         if bound.cache_observers:
             bound.on_cached(ctx, body)

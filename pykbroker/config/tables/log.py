@@ -47,7 +47,7 @@ log.index.size.max.bytes | int 10485760 | >=4 | cluster-wide | used
 log.preallocate | boolean false |  | cluster-wide | used
     Whether a new segment file is created at its full length. The file is sparse, so it reserves no disk space.
 log.flush.interval.messages | long 9223372036854775807 | >=1 | cluster-wide | used
-    The log is flushed when this many records are unflushed. If unset, a leader alone in the ISR flushes every record.
+    The log is flushed when this many records are unflushed. If unset, a leader flushes before it commits.
 log.flush.interval.ms | long null |  | cluster-wide | used
     The log is flushed to disk when its oldest unflushed record reaches this age.
 log.flush.scheduler.interval.ms | long 9223372036854775807 |  | read-only | used

@@ -586,7 +586,7 @@ class PartitionStateMachine:
         before = self._writer.image
         brokers = self._writer.liveness_check(before)
 
-        # The flushes come first, because a leader that yields rejects writes.
+        # The flushes come first, because a leader that yields holds writes.
         unflushed = await prepare_remaining_replicas(
             before, after, brokers, self._prepare_locally, responsive
         )

@@ -3,8 +3,8 @@
 Before it replaces a leader, the controller asks that leader to yield (partitions/yielding.py). It holds the writer's lock
 meanwhile, so the leader epoch that it names is the one that it ends. The leader's response decides:
 
-- The successor has all acknowledged records: the change is written.
-- It lacks some: the change is left out, and tried again. The successor catches up or leaves the ISR, since the leader
+- The successor has all acknowledged records, and no write waits for its commit: the change is written.
+- Otherwise the change is left out, and tried again. The successor catches up or leaves the ISR, since the leader
   acknowledges no uncommitted record while the successor makes progress.
 - There is no response within RESPONSE_TIMEOUT_S: the change is written, because it may be what ends an outage. It can then
   lose records that were written with `acks=1`, as the failure of that leader would.
@@ -45,12 +45,10 @@ Outcome = dict[TopicPartition, ApiError | None]
 
 
 class SuccessorLags(ApiError):
-    """A client's request would leave a leader that lacks acknowledged records, or has to flush them first."""
+    """A client's request would leave a leader that lacks records, or has to flush them first."""
 
     def __init__(self, code: ErrorCode) -> None:
-        super().__init__(
-            code, "The new leader has not fetched or flushed all acknowledged records yet. Try again."
-        )
+        super().__init__(code, "The new leader has not fetched or flushed all records yet. Try again.")
 
 
 async def prepare_remaining_replicas(

@@ -6,7 +6,8 @@ invariant is that **every committed record is on the disk of one of the partitio
 
 1. A leader commits a record only when it has flushed it. Its followers fetch meanwhile, so the two waits overlap.
 2. Replicas are deleted only after a remaining one has flushed all committed records (remaining_replica.py).
-3. A replica that is the whole ISR flushes all its records at once, because the other disks may never return.
+3. A replica that is the whole ISR flushes all its records at once, because the other disks may never return. So does a
+   leader with eligible replicas, and it releases them only afterwards (core/controller/eligible_leaders.py).
 
 A new leader with followers does not flush what earlier leaders have committed, until it has a record to commit. Those
 leaders have it on their disks. After a failover, the flushes of a thousand idle partitions would delay the busy ones.
@@ -53,7 +54,7 @@ def choose_flush_rule(
         flush_messages: The topic's or the broker's setting, or None if neither is set.
         is_temporary: The broker keeps its data in memory.
         has_led: The replica leads, or has given way without becoming a follower.
-        may_be_last: It is the whole ISR, or is to remain when others are deleted.
+        may_be_last: It is the whole ISR, has eligible replicas to release, or is to remain when others are deleted.
     """
     if flush_messages == NEVER:
         return NO_FLUSH

@@ -19,10 +19,11 @@ Invariants:
    While a flush is *required*, the leader's own copy counts only as far as it is flushed. flush_rule.py says when that is.
    By default, every leader flushes before it commits, so a committed record is on all ISR members and on one disk.
 3. A produce request with `acks=all` is acknowledged only when its records are committed. The same holds for `acks=1` while
-   the leader is in doubt or yields, because another leader may be overwriting these offsets. Otherwise `acks=1` waits only
-   for a flush that an explicit `flush.messages` requires.
+   the leader is in doubt or yields (yielding.py), because another leader may be overwriting these offsets. Otherwise
+   `acks=1` waits only for a flush that an explicit `flush.messages` requires.
 4. A wait for an offset fails if the log was truncated meanwhile, because that offset may now hold another record. It
-   survives a new leader epoch of this broker.
+   survives a new leader epoch of this broker. A record that this replica has committed is acknowledged whatever has happened
+   since, because a request may examine it late, after its other partitions or its connection's earlier requests.
 5. Losing the leadership or the log wakes every waiter, so that its client can look for the new leader at once.
 6. Nothing is appended to a truncated log until the truncation is flushed (log/flushing/truncation_marker.py). Otherwise a
    power cut could mix old and new records. That flush is due whatever the role.
@@ -38,8 +39,8 @@ fetches from 110. That changes nothing, because broker 3 is still at 100. Now on
   is truncated to 100.
 
 `Partition` declares all state of a replica, and only its methods assign its fields. Its parts are `PartitionWaiters`,
-`FlushStatus`, `PartitionBacklog` and `DiskFaults`. The functions in follower_tracking.py, offset_lookups.py,
-record_deletion.py and replication/truncation.py operate on it.
+`FlushStatus`, `PartitionBacklog`, `Yielding` and `DiskFaults`. The functions in follower_tracking.py, batch_order.py,
+offset_lookups.py, record_deletion.py and replication/truncation.py operate on it.
 
 Kafka counterparts: Partition, DelayedProduce.
 """
@@ -60,7 +61,6 @@ from pykbroker.core.cluster.image import NO_LEADER, PartitionImage
 from pykbroker.core.cluster.topics import is_internal
 from pykbroker.core.controller.log_choice import LogEnd, log_end
 from pykbroker.core.replication.in_sync_replicas import LeaderState
-from pykbroker.core.replication.rejected_batches import is_idempotent
 from pykbroker.core.replication.throttle import is_throttled_replica
 from pykbroker.errors import ApiError
 from pykbroker.log.batches.batch_file import BatchFile
@@ -68,6 +68,7 @@ from pykbroker.log.batches.validate import AppendOrigin, ValidatedBatch, header_
 from pykbroker.log.log import Log, LogAppendInfo
 from pykbroker.log.segments.file_slice import FileSlice
 from pykbroker.log.state.epochs import NO_EPOCH, EpochEnd
+from pykbroker.server.partitions.batch_order import check_first_batch, check_rejected_batches
 from pykbroker.server.partitions.disk_faults import DiskFaults
 from pykbroker.server.partitions.flush_rule import NO_FLUSH, choose_flush_rule
 from pykbroker.server.partitions.flush_status import FlushStatus
@@ -84,7 +85,7 @@ from pykbroker.server.partitions.remaining_replica import Remaining
 from pykbroker.server.partitions.replica_options import ReplicaOptions
 from pykbroker.server.partitions.roles import Role
 from pykbroker.server.partitions.waiters import PartitionWaiters
-from pykbroker.server.partitions.yielding import Yielding
+from pykbroker.server.partitions.yielding import Yielding, stop_yielding
 from wire.errors import ErrorCode
 from wire.records.batch import HEADER_SIZE, BatchHeader
 from wire.records.markers import EndMarker, build_marker
@@ -103,10 +104,10 @@ class Partition:
         "__weakref__", "topic", "topic_id", "index", "is_internal", "log", "closed", "is_offline",
         "role", "is_leader", "in_doubt", "leader", "leader_epoch", "replicas", "isr", "followers", "high_watermark",
         "epoch_start_offset", "_uncommitted_bytes", "adding", "_remaining",
-        "_yielding", "_acknowledged_end",
+        "yielding", "_final_commit",
         "settings", "flush_rule", "is_leader_throttled", "is_follower_throttled",
         "min_isr", "is_under_min_isr", "_logged_isr",
-        "waiters", "faults", "flush_status", "backlog", "broker_id", "clock", "_threads", "options", "_rejected_batches",
+        "waiters", "faults", "flush_status", "backlog", "broker_id", "clock", "_threads", "options",
     )  # fmt: skip
 
     def __init__(
@@ -143,9 +144,9 @@ class Partition:
         self.epoch_start_offset = 0  # The log end offset at which this replica last became the leader.
         # At least the size of the batches from the high watermark on.
         self._uncommitted_bytes = UNKNOWN_BYTES
-        self._yielding: Yielding | None = None
-        # The records before this offset may have been acknowledged with acks=1, here or by an earlier leader.
-        self._acknowledged_end = 0
+        self.yielding = Yielding()
+        # The log's truncation count and the high watermark when this replica last stopped leading.
+        self._final_commit = (0, -1)
 
         # `update_settings` derives these from the topic's settings.
         self.settings = settings
@@ -164,7 +165,6 @@ class Partition:
         self.clock = clock
         self._threads = threads
         self.options = options
-        self._rejected_batches = options.rejected_batches
         self.update_settings(settings)
 
     def __str__(self) -> str:
@@ -211,6 +211,7 @@ class Partition:
         self.closed = True
         self.followers = None
         self._set_role(Role.RESIGNED)
+        self.yielding.stop()
         self.faults.close()
         self.waiters.wake_all()
 
@@ -226,6 +227,7 @@ class Partition:
             self._make_leader(image, is_new_epoch)
         else:
             self._make_follower(image)
+        self._update_flush_rule()
 
         has_advanced = self.advance_high_watermark()
         was_in_doubt = self.in_doubt
@@ -257,7 +259,7 @@ class Partition:
     def _make_leader(self, image: PartitionImage, is_new_epoch: bool) -> None:
         if not self._keeps_leading(image.leader_epoch):
             self.epoch_start_offset = self.log_end_offset
-            self._acknowledged_end = self.log_end_offset
+            self.yielding.begin_leading(self.log_end_offset)
         self._set_role(Role.LEADER)
         self._set_assignment(image)
         if is_new_epoch:
@@ -291,8 +293,8 @@ class Partition:
         # Only a new leader epoch ends a reassignment. UpdateMetadata and AlterPartition omit both lists.
         if image.adding or image.removing or image.leader_epoch > self.leader_epoch:
             self.adding = image.adding
-        if self._yielding is not None and image.leader_epoch > self._yielding.leader_epoch:
-            self._yielding = None
+        if image.leader_epoch > self.yielding.leader_epoch:
+            self.yielding.stop()
         if self._remaining is not None and image.leader_epoch > self._remaining.leader_epoch:
             self._remaining = None
         self.leader = image.leader
@@ -300,7 +302,6 @@ class Partition:
         self.isr = image.isr
         self.replicas = image.replicas
         self._update_min_isr()
-        self._update_flush_rule()
 
     def _keeps_leading(self, leader_epoch: int) -> bool:
         """Return whether no other replica can have led before this epoch, so that the high watermark is the latest."""
@@ -329,24 +330,6 @@ class Partition:
         self.advance_high_watermark()
         self.waiters.wake_all()
 
-    def yield_leadership(self, leader_epoch: int) -> None:
-        """Acknowledge no uncommitted record in this leader epoch, which the controller is about to end (yielding.py)."""
-        self._yielding = Yielding(leader_epoch, self.clock.monotonic_ms())
-
-    def stop_yielding(self) -> None:
-        if self._yielding is not None:
-            self._yielding = None
-            self.waiters.wake_all()
-
-    def count_missing_on(self, broker_id: int) -> int:
-        """Return how many of the records that may have been acknowledged with `acks=1` an ISR member may lack."""
-        if self.followers is None:
-            # The controller may already have elected this replica.
-            return 0 if self.is_leader else self.log_end_offset - self.high_watermark
-        follower = self.followers.followers.get(broker_id)
-        fetched = 0 if follower is None else follower.log_end_offset
-        return max(min(self._acknowledged_end, self.log_end_offset) - max(fetched, self.high_watermark), 0)
-
     def doubt_leadership(self) -> None:
         """Record that another leader may have been elected."""
         if not self.in_doubt:
@@ -362,6 +345,8 @@ class Partition:
         self.waiters.wake_all()
 
     def _set_role(self, role: Role) -> None:
+        if self.is_leader and role is not Role.LEADER:
+            self._final_commit = (self.log.truncations, self.high_watermark)
         self.role = role
         self.is_leader = role is Role.LEADER
         if not self.is_leader:
@@ -539,7 +524,7 @@ class Partition:
     def is_committed(self, offset: int, truncations: int) -> bool:
         """Return whether `wait_high_watermark` would return now, or raise its error."""
         if not self.is_leader or self.log.truncations != truncations:
-            raise self._not_leader_error()
+            return self._was_committed(offset, truncations)
         if self.is_under_min_isr:  # The high watermark cannot advance until more replicas are in sync.
             raise ApiError(ErrorCode.NOT_ENOUGH_REPLICAS_AFTER_APPEND)
         if self.high_watermark >= offset:
@@ -547,29 +532,36 @@ class Partition:
         self._check_flush_error(offset)
         return False
 
-    def delays_acks(self) -> bool:
-        """Return whether `acks=1` has to wait for more than the append."""
+    def may_acknowledge(self, offset: int) -> bool:
+        """Return whether `acks=1` may be acknowledged for the uncommitted records before `offset`, and record it if so."""
         if self.followers is not None and self.options.session_may_have_expired():
             self.doubt_leadership()  # After a pause of the whole process, no task has noticed the expiry yet.
-        if self._yielding is not None and self._yielding.has_expired(self.clock.monotonic_ms()):
-            self.stop_yielding()
-        return (
-            self.in_doubt or self._yielding is not None or (self.flush_rule.is_explicit and self.needs_flush)
-        )
+        yielding = self.yielding
+        if yielding.leader_epoch != NO_EPOCH and not yielding.is_active(self.clock.monotonic_ms()):
+            stop_yielding(self)
+        if self.in_doubt or yielding.leader_epoch != NO_EPOCH:
+            return False
+        if self.flush_rule.is_explicit and self.needs_flush and self.log.flushed_offset < offset:
+            return False
+        yielding.record_acknowledged(offset)
+        return True
 
     def is_stored(self, offset: int, truncations: int) -> bool:
-        """Return whether the records before `offset` may be acknowledged with `acks=1` (invariant 3)."""
-        # After a truncation, the high watermark may cover another leader's records at these offsets (invariant 4).
-        if self.log.truncations != truncations:
-            raise self._not_leader_error()
+        """Like `is_committed`, for a write with `acks=1` (invariant 3)."""
+        if not self.is_leader or self.log.truncations != truncations:
+            return self._was_committed(offset, truncations)
         if self.high_watermark >= offset:
             return True
-        if not self.is_leader:
+        if self.flush_rule.is_explicit:
+            self._check_flush_error(offset)
+        return self.may_acknowledge(offset)
+
+    def _was_committed(self, offset: int, truncations: int) -> bool:
+        """Return True if these records were committed when this replica stopped leading, or else raise (invariant 4)."""
+        final_truncations, final_high_watermark = self._final_commit
+        if truncations != final_truncations or offset > final_high_watermark:
             raise self._not_leader_error()
-        if self.flush_rule.is_explicit and self.awaits_flush(offset):
-            return False
-        is_yielding = self._yielding is not None and not self._yielding.has_expired(self.clock.monotonic_ms())
-        return not self.in_doubt and not is_yielding
+        return True
 
     def awaits_flush(self, offset: int) -> bool:
         """Return whether a required flush has yet to cover the records before `offset`."""
@@ -592,11 +584,12 @@ class Partition:
 
     def _update_flush_rule(self) -> None:
         """Derive the flush rule from the settings, the role and the ISR, and begin a flush that it requires."""
+        has_eligible = self.followers is not None and bool(self.followers.eligible)
         self.flush_rule = choose_flush_rule(
             self.settings.flush_messages,
             is_temporary=self.options.is_temporary,
             has_led=self.role is not Role.FOLLOWER,
-            may_be_last=self.isr == (self.broker_id,) or self._remaining is not None,
+            may_be_last=self.isr == (self.broker_id,) or has_eligible or self._remaining is not None,
         )
         self.backlog.update(self.log.flushed_offset, self.needs_flush)
         self._request_due_flush()
@@ -633,8 +626,9 @@ class Partition:
 
     @property
     def is_flushing_committed(self) -> bool:
-        """Whether a required flush has yet to cover the records that earlier leaders have committed."""
-        return self.needs_flush and self.log.flushed_offset < self.high_watermark
+        """Whether a required flush has yet to cover the records that earlier leaders may have committed."""
+        committed_end = max(self.high_watermark, self.epoch_start_offset)
+        return self.needs_flush and self.log.flushed_offset < committed_end
 
     @property
     def is_flush_due(self) -> bool:
@@ -678,19 +672,15 @@ class Partition:
             raise self._not_leader_error()
         if self.is_under_min_isr and required_acks == -1:
             self.check_min_insync_replicas()
-        yielding = self._yielding
-        if yielding is not None and required_acks == 1 and yielding.rejects_writes(self.clock.monotonic_ms()):
-            raise ApiError(ErrorCode.NOT_LEADER_OR_FOLLOWER, f"{self} is about to get another leader")
         if self.log.unflushed_truncation.is_set and self.log.failure is None:
             raise self._unflushed_truncation_error()
 
-        # A producer has several batches in flight, and a later one must not be stored while an earlier one is being retried.
         if header is None:
             header = header_of(records)
-        if self._rejected_batches.entries:
-            self.check_rejected_batches(header, only_unknown=True)
+        if self.options.rejected_batches.entries:
+            check_rejected_batches(self, header, only_unknown=True)
         if not self.log.log_end_offset and origin is AppendOrigin.CLIENT:
-            self._check_first_batch(header)
+            check_first_batch(self, header)
 
         try:
             appended = self.log.append(
@@ -698,7 +688,7 @@ class Partition:
             )
         except ApiError as error:
             if error.code == ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER:
-                self.check_rejected_batches(header)
+                check_rejected_batches(self, header)
             raise
         except OSError as error:
             self.faults.record_write_failure(error)
@@ -707,8 +697,6 @@ class Partition:
             self.faults.record_write_success()
 
         last_offset = appended.last_offset
-        if required_acks == 1 and last_offset >= self._acknowledged_end:
-            self._acknowledged_end = last_offset + 1
         if last_offset >= self.high_watermark:
             if appended.duplicate and self.flush_status.error is not None:
                 self.options.flusher.retry(self)
@@ -758,44 +746,6 @@ class Partition:
                     waiter.wake()
                 elif not producers.ongoing:
                     waiter.appended(byte_count)
-
-    def record_rejection(self, header: BatchHeader | None, error: ApiError | OSError) -> None:
-        """Record that a client's batch was rejected, so that the producer's later in-flight batches get the same error."""
-        code = error.code if isinstance(error, ApiError) else ErrorCode.KAFKA_STORAGE_ERROR
-        if code.retriable and header is not None:
-            self._rejected_batches.record(
-                (self.topic_id, self.index), header, code, self.clock.monotonic_ms()
-            )
-
-    def check_rejected_batches(self, batch: BatchHeader | None, only_unknown: bool = False) -> None:
-        """If an earlier batch of this producer was rejected and not retried yet, raise the same error.
-
-        Before the append, only unknown producers need the check, because the log accepts any sequence number from them.
-        """
-        if batch is None or not is_idempotent(batch):
-            return
-        producer = self.log.producers.entries.get(batch.producer_id)
-        if producer is not None and only_unknown:
-            return
-
-        last_sequence = None
-        if producer is not None and producer.epoch == batch.producer_epoch and producer.batches:
-            last_sequence = producer.batches[-1].last_sequence
-        key = (self.topic_id, self.index)
-        now_ms = self.clock.monotonic_ms()
-        code = self._rejected_batches.error_for(key, batch, last_sequence, now_ms)
-        if code is not None:
-            raise ApiError(code, "an earlier batch of this producer was rejected and must be retried first")
-
-    def _check_first_batch(self, batch: BatchHeader | None) -> None:
-        """Reject a batch that may have overtaken the producer's first one, until `record_rejection` has recorded it."""
-        if batch is None or not is_idempotent(batch) or not batch.base_sequence:
-            return
-        if not self._rejected_batches.is_retry((self.topic_id, self.index), batch):
-            raise ApiError(
-                ErrorCode.NOT_ENOUGH_REPLICAS,  # Kafka also uses this code to make any producer retry.
-                f"{self} is new, but the batch has sequence {batch.base_sequence}; retry, beginning with any earlier batch",
-            )
 
     def append_marker(self, end: EndMarker, producer_id: int, producer_epoch: int, bumps_epoch: bool) -> int:
         """Append a transaction marker, even if no transaction is open, and return the offset after it.

@@ -4,7 +4,7 @@ A leader is *in doubt* when another leader may have been elected without its kno
 may have expired. Doubt is not a role: a leader in doubt keeps serving clients, but it acknowledges only committed records,
 even with `acks=1`. Every electable replica has those records, so no acknowledged record is lost, however long two brokers
 both act as the leader. leadership_monitor.py decides when doubt begins and ends. Before a planned change, a leader
-*yields* (yielding.py), which is no role either, and also affects only `acks=1`.
+*yields* (yielding.py), which is no role either, and affects only Produce requests.
 
 The transitions are methods of `Partition`:
 

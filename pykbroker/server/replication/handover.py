@@ -5,12 +5,14 @@ in-sync replicas to work out the rest. Below `min.insync.replicas` it cannot, an
 already read. So a broker that stops makes sure that each replica which may lead next knows the final value. Each partition
 passes through these states:
 
-1. *Suspended.* As a leader, the broker rejects clients, which freezes the high watermark, and waits until its in-sync
-   followers have that, and every record that it has acknowledged with `acks=1` (partitions/yielding.py).
-2. *Draining.* As a follower, it takes no more records, and fetches until the leader has committed those that it has.
-3. *Released.* It stops fetching the partition, because a leader waits for every follower that keeps up, even outside the
+1. *Yielding.* As a leader, the broker holds new writes, and commits those that it has appended (partitions/yielding.py).
+2. *Suspended.* It rejects other requests, which freezes the high watermark, and waits until its in-sync followers have that,
+   and every record that it has acknowledged with `acks=1`.
+3. *Draining.* As a follower, it takes no more records, and fetches until the leader has committed those that it has.
+4. *Released.* It stops fetching the partition, because a leader waits for every follower that keeps up, even outside the
    ISR. One more fetch in the next leader epoch would block writes with `acks=all` for `replica.lag.time.max.ms`.
-4. *Handed over.* It sends ControlledShutdown, and the controller removes it from the leadership and the ISR.
+5. *Handed over.* It sends ControlledShutdown, and the controller removes it from the leadership and the ISR. The broker then
+   rejects the writes that it holds, and their producers find the new leader.
 
 Writes wait from the first state to the last. So a broker with many partitions takes these steps for one batch at a time
 (controller/batches.py), if the controller supports that.
@@ -23,8 +25,8 @@ Invariants:
 2. The last request is for all partitions, as in Kafka, and is safe to repeat. Batches only shorten the waits. So one that
    fails or is slow ends the batches, and nothing is retried until the last request.
 3. Every wait has a limit, because a peer may be down or stopping too: EXCHANGE_TIMEOUT_S for the high watermarks,
-   BATCH_TIMEOUT_S for the records and for a batch's request, MAX_BATCHING_S for beginning further batches, and
-   SHUTDOWN_TIMEOUT_S for everything, of which the last request gets at least half.
+   COMMIT_TIMEOUT_S for the appended writes, BATCH_TIMEOUT_S for the records and for a batch's request, MAX_BATCHING_S for
+   beginning further batches, and SHUTDOWN_TIMEOUT_S for everything, of which the last request gets at least half.
 4. A partition whose ISR is only this broker is in no batch. No other replica could take over, so it serves until the end.
 
 Example: a broker with thousands of replicas stops, and one of its followers hangs. The first batch is suspended, while
@@ -37,7 +39,8 @@ Kafka counterpart: KafkaServer.controlledShutdown.
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Sequence
+from contextlib import suppress
 
 import trio
 
@@ -49,12 +52,21 @@ from pykbroker.server.cluster.metadata_cache import MetadataCache
 from pykbroker.server.controller.batches import change_in_batches, needs_batches
 from pykbroker.server.partitions.partition import Partition
 from pykbroker.server.partitions.replica_manager import ReplicaManager
-from pykbroker.server.partitions.yielding import POLL_INTERVAL_S, wait_until_replicated
+from pykbroker.server.partitions.yielding import (
+    CHANGE_MS,
+    HOLD_MS,
+    POLL_INTERVAL_S,
+    count_awaited,
+    count_missing_on,
+    stop_yielding,
+    wait_until_replicated,
+)
 from pykbroker.server.replication.fetcher_manager import FetcherManager
 
 logger = get_logger(__name__)
 
 EXCHANGE_TIMEOUT_S = 0.5  # Writes wait for the high watermarks, and a peer may be down or stopping too.
+COMMIT_TIMEOUT_S = (HOLD_MS - CHANGE_MS) / 1000
 SHUTDOWN_TIMEOUT_S = 10.0
 # Docker kills a stopping container after 10 s, and the last request and the flush of the logs follow the batches.
 # 5,000 partitions need almost 6 s.
@@ -107,7 +119,8 @@ class Handover:
         raise TimeoutError(f"the controller has not finished within {SHUTDOWN_TIMEOUT_S:g} s")
 
     async def release_all(self) -> None:
-        """Suspend, drain and release all partitions, including those that this broker gets from now on."""
+        """Take all partitions up to the state *released*, including those that this broker gets from now on."""
+        await _yield_leaders(list(self._replicas))
         self._replicas.suspend_all()
         await self._release(list(self._replicas))
         self._fetchers.stop()
@@ -124,13 +137,16 @@ class Handover:
         if not partitions:
             return True
 
+        has_committed = await _yield_leaders(partitions)
         self._replicas.suspend(partitions)
-        if not await self._release(partitions):
+        if not await self._release(partitions) or not has_committed:
             return False
 
         try:
             with trio.move_on_after(BATCH_TIMEOUT_S):
                 remaining = await self._request([(each.topic, each.index) for each in partitions])
+                if not remaining:
+                    reject_held_writes(partitions)
                 # An ISR may have shrunk since the check above.
                 return not remaining and not any(map(_is_only_isr_member, partitions))
         except (ApiError, OSError) as error:
@@ -152,7 +168,7 @@ class Handover:
         return not lagging and not scope.cancelled_caught
 
     def _count_missing(self, partition: Partition) -> int:
-        return sum(map(partition.count_missing_on, self._successors(partition)))
+        return sum(count_missing_on(partition, successor) for successor in self._successors(partition))
 
     def _has_uninformed_follower(self, partition: Partition) -> bool:
         return any(
@@ -201,6 +217,28 @@ class Handover:
         with trio.move_on_after(RECONNECT_TIMEOUT_S):
             while not self._is_store_connected():  # noqa: ASYNC110 - the store has no event to wait for
                 await trio.sleep(POLL_INTERVAL_S)
+
+
+async def _yield_leaders(partitions: Sequence[Partition]) -> bool:
+    """Make the leaders that can be replaced yield, and return whether they have committed their awaited writes in time."""
+    leaders = [each for each in partitions if each.is_leader and not _is_only_isr_member(each)]
+    for partition in leaders:
+        partition.yielding.announce(partition.leader_epoch, partition.clock.monotonic_ms())
+
+    # A follower that makes no progress may be down, but this broker's own flush is worth the whole wait.
+    with trio.move_on_after(COMMIT_TIMEOUT_S):
+        for partition in filter(count_awaited, leaders):
+            with suppress(OSError):  # The writes have failed with that error.
+                await partition.wait_flushed(partition.yielding.awaited_end)
+        return not await wait_until_replicated(leaders, count_awaited, COMMIT_TIMEOUT_S)
+    return False
+
+
+def reject_held_writes(partitions: Iterable[Partition]) -> None:
+    """End the holds of the leaders that are suspended. Any other leader may still be replaced, so it keeps yielding."""
+    for partition in partitions:
+        if not partition.is_leader:
+            stop_yielding(partition)
 
 
 def _is_only_isr_member(partition: Partition) -> bool:

@@ -42,7 +42,7 @@ from pykbroker.server.registration import Registration
 from pykbroker.server.replication.fetch_session import FetcherOptions
 from pykbroker.server.replication.fetcher import ReplicaFetcher
 from pykbroker.server.replication.fetcher_manager import FetcherManager
-from pykbroker.server.replication.handover import Handover
+from pykbroker.server.replication.handover import Handover, reject_held_writes
 from pykbroker.server.replication.isr_manager import IsrChangeResult, IsrManager, PendingIsrChange
 from pykbroker.server.replication.leadership_monitor import LeadershipMonitor
 from pykbroker.server.replication.log_starts import FollowerLogStarts
@@ -302,10 +302,13 @@ class Replication:
             is_store_connected=lambda: broker.store.state is KeeperState.SYNC_CONNECTED,
         )
         has_successors = broker.registration.current is not None and len(broker.metadata.image.brokers) > 1
-        if has_successors and broker.config.boolean("controlled.shutdown.enable"):
-            await handover.run()
-        else:
-            await handover.release_all()
+        try:
+            if has_successors and broker.config.boolean("controlled.shutdown.enable"):
+                await handover.run()
+            else:
+                await handover.release_all()
+        finally:
+            reject_held_writes(broker.replicas)
 
     async def _request_shutdown(self, batch: Sequence[TopicPartition] | None) -> list[TopicPartition]:
         broker = self._broker

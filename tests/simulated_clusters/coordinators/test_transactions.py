@@ -14,7 +14,7 @@ from pykbroker.core.transactions.records import Transaction, decode
 from pykbroker.log.batches.validate import SLOW_RECORD_COUNT
 from pykbroker.testing.simulated.threads import InlineThreads
 from pykbroker.testing.simulated.world import MemoryWorld
-from tests.support.world.cluster import Cluster
+from tests.support.world.cluster import NO_FLUSHES, Cluster
 from tests.support.world.decorators import in_world, on_cluster
 from tests.support.world.transactional import GROUP, NonRetriableError, TransactionalProducer
 from wire.errors import ErrorCode
@@ -104,7 +104,8 @@ async def test_batch_in_validation_during_an_abort_opens_no_transaction(
     for name in ("b0", "b1", "b2"):
         host = world.host(name)
         host.world = replace(host.world, threads=threads)
-    async with Cluster.running(world) as cluster, trio.open_nursery() as nursery:
+    # Flushes would take as long as the validation.
+    async with Cluster.running(world, **NO_FLUSHES) as cluster, trio.open_nursery() as nursery:
         await cluster.create_topic("t")
         producer = TransactionalProducer(cluster, "p", legacy_protocol=True)
         await producer.init_transactions()

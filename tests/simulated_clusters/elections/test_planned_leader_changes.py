@@ -9,12 +9,12 @@ import trio
 from pykbroker.api.handlers import update_metadata
 from pykbroker.errors import ApiError
 from pykbroker.server.controller.planned_changes import RESPONSE_TIMEOUT_S
-from pykbroker.server.partitions.log_flusher import LogFlusher
-from pykbroker.server.partitions.yielding import MAX_STALL_MS, MAX_YIELD_MS, REJECTION_MS, detect_stall
+from pykbroker.server.partitions.yielding import HOLD_MS, MAX_STALL_MS, MAX_YIELD_MS, detect_stall
 from tests.support.world.admin import create_topic_on
 from tests.support.world.client import batch_of, topic_data
 from tests.support.world.cluster import UNLIMITED_RETENTION
 from tests.support.world.decorators import on_cluster
+from tests.support.world.slow_flushes import slow_down_flushes
 from wire.errors import ErrorCode
 from wire.records.record import Record, build_batch
 
@@ -36,6 +36,10 @@ def slow_replication(start, end):
 async def write(cluster, leader, value=b"v", acks=1):
     row = await cluster.send_batch(leader, "t", build_batch([Record(0, 0, None, value)]), acks=acks)
     return row.error_code
+
+
+def announce_change(partition):
+    partition.yielding.announce(partition.leader_epoch, partition.clock.monotonic_ms())
 
 
 def leader_of(cluster):
@@ -201,14 +205,7 @@ async def test_stalled_successor_does_not_block_writes(cluster, change):
 async def test_successor_that_is_slower_than_the_stall_limit_takes_over(cluster, monkeypatch):
     old, new = cluster.others(cluster.controller)
     await create_topic_on(cluster, "t", old)
-    run_flush = LogFlusher._run_in_task
-
-    async def flush_slowly(self, flush, job):
-        if flush.partition.broker_id == new:
-            await trio.sleep(MAX_STALL_MS / 1000 + 1)
-        await run_flush(self, flush, job)
-
-    monkeypatch.setattr(LogFlusher, "_run_in_task", flush_slowly)
+    slow_down_flushes(monkeypatch, new, MAX_STALL_MS / 1000 + 1)
     acknowledged = [b"first"]
     assert not await write(cluster, old, b"first")
     await cluster.brokers[cluster.controller].controller.state_machine.reassign({KEY: (new,)})
@@ -249,8 +246,7 @@ async def test_waiting_write_succeeds_when_the_yield_has_expired(cluster):
     leader, preferred = await with_other_preferred_leader(cluster)
     partition = cluster.brokers[leader].replicas.partition(*KEY)
     cluster.block_link(leader, preferred)
-    partition.yield_leadership(partition.leader_epoch)
-    await trio.sleep(REJECTION_MS / 1000)
+    announce_change(partition)
     assert not await write(cluster, leader)
     assert partition.high_watermark == 0
 
@@ -296,11 +292,10 @@ async def test_leader_resumes_if_the_change_fails(cluster, monkeypatch):
         patch.setattr(cluster.brokers[cluster.controller].controller.state_machine, "_commit", fail)
         with pytest.raises(ApiError):
             await elect(cluster)
-    assert await write(cluster, leader) == ErrorCode.NOT_LEADER_OR_FOLLOWER
-    assert not await write(cluster, leader, acks=-1)
+    with trio.fail_after(HOLD_MS / 1000 + 0.2):
+        assert not await write(cluster, leader, acks=-1)
     assert await cluster.consume("t") == [b"v"]
 
-    await trio.sleep(REJECTION_MS / 1000)
     assert not await write(cluster, leader)
     assert partition.high_watermark == partition.log_end_offset == 2
 
@@ -317,7 +312,7 @@ async def test_slow_write_of_the_change_loses_nothing(cluster, monkeypatch):
     acknowledged = []
 
     async def commit_after_a_write(image):
-        await trio.sleep(3 * REJECTION_MS / 1000)
+        await trio.sleep(2 * HOLD_MS / 1000)
         assert not await write(cluster, leader)
         acknowledged.append(cluster.brokers[preferred].replicas.partition(*KEY).log_end_offset)
         await commit(image)
@@ -339,7 +334,7 @@ async def test_truncated_write_fails_while_its_request_waits_for_another_partiti
     slow = replicas.partition("slow", 0)
     cluster.block_link(leader, preferred)
     cluster.pause(hung)
-    slow.yield_leadership(slow.leader_epoch)
+    announce_change(slow)
 
     async def write_to_both():
         data = [topic_data(topic, batch_of(b"old")) for topic in ("slow", "t")]
@@ -352,7 +347,7 @@ async def test_truncated_write_fails_while_its_request_waits_for_another_partiti
 
     async def commit_after_the_append(image):
         monkeypatch.undo()
-        await trio.sleep(REJECTION_MS / 1000)
+        await trio.sleep(HOLD_MS / 1000)
         nursery.start_soon(write_to_both)
         await cluster.wait_until(lambda: partition.log_end_offset == 1)
         await commit(image)

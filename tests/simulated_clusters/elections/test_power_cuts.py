@@ -7,11 +7,12 @@ import trio
 
 from tests.support.world.admin import create_topic_on, elect_leader
 from tests.support.world.client import batch_of
-from tests.support.world.cluster import UNLIMITED_RETENTION, Cluster
+from tests.support.world.cluster import NO_FLUSHES, UNLIMITED_RETENTION, Cluster
 from tests.support.world.decorators import on_cluster
 from wire.errors import ErrorCode
 
-SETTINGS = UNLIMITED_RETENTION | {"auto.leader.rebalance.enable": "false"}
+# The tests decide which replicas have flushed.
+SETTINGS = UNLIMITED_RETENTION | NO_FLUSHES | {"auto.leader.rebalance.enable": "false"}
 VALUES = [b"%d" % number for number in range(10)]
 
 

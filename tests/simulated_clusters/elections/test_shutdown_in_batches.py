@@ -61,7 +61,7 @@ def states(cluster, broker_id):
 
 @pytest.mark.parametrize("is_controller", [False, True])
 @on_cluster(SETTINGS, delay_s=0.001)
-async def test_only_the_current_batch_rejects_writes(cluster, requests, is_controller, caplog):
+async def test_only_the_current_batch_stops_writes(cluster, requests, is_controller, caplog):
     caplog.set_level(logging.INFO)
     await cluster.create_topic("t", 9)
     await trio.sleep(1)
@@ -72,8 +72,9 @@ async def test_only_the_current_batch_rejects_writes(cluster, requests, is_contr
     async def write_all():
         unwritable.append([])
         for state in states(cluster, other):
-            row = await cluster.send_batch(state.leader, "t", BATCH, state.index, timeout_ms=100)
-            if row.error_code:
+            with trio.move_on_after(0.1) as wait:
+                assert not (await cluster.send_batch(state.leader, "t", BATCH, state.index)).error_code
+            if wait.cancelled_caught:
                 unwritable[-1].append(state.index)
 
     requests.before = write_all

@@ -7,10 +7,11 @@ import trio
 
 from pykbroker.testing.simulated.disk import MemoryDisk
 from tests.support.world.admin import create_topic_led_by, create_topic_without_controller
-from tests.support.world.cluster import STORE_HOST, UNLIMITED_RETENTION, Cluster
+from tests.support.world.cluster import NO_FLUSHES, STORE_HOST, UNLIMITED_RETENTION, Cluster
 from tests.support.world.decorators import on_cluster
 
-SETTINGS = UNLIMITED_RETENTION | {"auto.leader.rebalance.enable": "false"}
+# The tests decide which replicas have flushed.
+SETTINGS = UNLIMITED_RETENTION | NO_FLUSHES | {"auto.leader.rebalance.enable": "false"}
 PARTITIONS = 6
 SESSION_FILE = "/data/zk.session"
 SESSION_S = 6  # zookeeper.session.timeout.ms of these clusters.

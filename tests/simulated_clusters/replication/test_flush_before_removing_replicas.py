@@ -7,28 +7,16 @@ from pykbroker.api.handlers import update_metadata
 from pykbroker.config.topic_settings import NEVER
 from pykbroker.core.cluster.image import NO_LEADER
 from pykbroker.server.controller.planned_changes import RESPONSE_TIMEOUT_S, SuccessorLags
-from pykbroker.server.partitions.log_flusher import LogFlusher
 from pykbroker.server.partitions.remaining_replica import FLUSH_TIMEOUT_S
 from tests.support.world.admin import TOPIC, alter_config, create_topic_on, elect_leader
 from tests.support.world.cluster import UNLIMITED_RETENTION, host_name
 from tests.support.world.decorators import on_cluster
 from tests.support.world.reassignment import KEY, assert_readable, reassign, state
+from tests.support.world.slow_flushes import slow_down_flushes
 from wire.records.record import Record, build_batch
 
 SETTINGS = UNLIMITED_RETENTION | {"auto.leader.rebalance.enable": "false"}
-FLUSH_S = 8
 FIRST_SEGMENT = "/data/log/t-0/00000000000000000000.log"
-
-
-def slow_down_flushes(monkeypatch, broker_id, seconds=FLUSH_S):
-    run_flush = LogFlusher._run_in_task
-
-    async def flush_slowly(self, flush, job):
-        if flush.partition.broker_id == broker_id:
-            await trio.sleep(seconds)
-        await run_flush(self, flush, job)
-
-    monkeypatch.setattr(LogFlusher, "_run_in_task", flush_slowly)
 
 
 async def cut_power(cluster, broker_id):

@@ -12,7 +12,6 @@ import trio
 from pykbroker.api.producing.backpressure import ALLOWANCE_BYTES, MAX_DELAY_S
 from pykbroker.config.paths import DataPaths
 from pykbroker.config.topic_settings import NEVER
-from pykbroker.core.cluster.image import PartitionImage
 from pykbroker.server.partitions.flush_backlog import MIN_BOUND_BYTES
 from pykbroker.testing.simulated.disk import MemoryFile, failure
 from pykbroker.testing.simulated.world import MemoryWorld
@@ -209,19 +208,11 @@ async def lose_leadership(stage):
     stage.partition.resign()
 
 
-async def gain_follower(stage):
-    partition = stage.partition
-    replicas = (partition.broker_id, partition.broker_id + 1)
-    partition.apply_leader_and_isr(
-        PartitionImage(0, partition.broker_id, partition.leader_epoch + 1, replicas, replicas)
-    )
-
-
 async def stop_requiring_flushes(stage):
     stage.partition.update_settings(replace(stage.partition.settings, flush_messages=NEVER))
 
 
-@pytest.mark.parametrize("event", [delete_topic, lose_leadership, gain_follower, stop_requiring_flushes])
+@pytest.mark.parametrize("event", [delete_topic, lose_leadership, stop_requiring_flushes])
 def test_delayed_write_is_acknowledged_when_its_flush_no_longer_matters(event):
     async def scenario(stage):
         client = await stage.exceed_bound()

@@ -30,7 +30,8 @@ async def test_producer_waits_for_a_flush_exactly_if_too_many_records_are_unflus
     async def produce() -> None:
         start, end = trio.current_time(), append_batch(partition) + 1
         must_wait = end - log.recovery_point >= flush_messages
-        assert partition.needs_flush == partition.delays_acks() == must_wait
+        assert partition.needs_flush == must_wait
+        assert partition.may_acknowledge(partition.log_end_offset) != must_wait
         assert (partition.high_watermark < end) == must_wait
         await (partition.wait_high_watermark(end) if acks == -1 else partition.wait_flushed(end))
         assert end - log.recovery_point < flush_messages

@@ -210,7 +210,7 @@ class History:
         if acks == -1:
             self.start_wait(result_of_acks_all, partition.wait_high_watermark, offset)
         else:
-            assert partition.delays_acks() == self.in_doubt
+            assert partition.may_acknowledge(partition.log_end_offset) != self.in_doubt
             self.start_wait(result_of_acks_1, wait_until_stored)
 
     def end_transaction(self) -> None:

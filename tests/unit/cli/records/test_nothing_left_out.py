@@ -212,7 +212,7 @@ def failed_flush(broker, monkeypatch):
     broker.create_topic("orders", 1, config={"flush.messages": "1"})
     broker.produce("orders", "a", "b")
     # As by default on a real disk, acks=1 does not wait for the flush.
-    monkeypatch.setattr(Partition, "delays_acks", lambda _partition: False)
+    monkeypatch.setattr(Partition, "may_acknowledge", lambda _partition, _offset: True)
     monkeypatch.setattr(topic_lookup, "attempts", lambda: range(2))
 
     segment = broker._server.replicas.partition("orders", 0).log.segments.active.handle.open()
