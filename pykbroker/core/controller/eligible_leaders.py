@@ -3,12 +3,16 @@
 A replica that leaves the ISR has all committed records until the leader commits one without it. It stays *eligible* if
 the remaining ISR is smaller than `min.insync.replicas` or has only one member, and it can be elected if that ISR fails.
 
+It also stays eligible if another replica is outside the ISR. It may be a former leader, with the only flushed copy of a
+committed record, while the other has an obsolete record of a later epoch at that offset. After a power cut, only its place
+among the candidates shows which of the two logs is right (log_choice.py).
+
 Invariants:
 
 1. The high watermark waits for the eligible replicas as it does for the ISR (core/replication/in_sync_replicas.py).
 2. A leader learns of the eligible replicas in the same message as of the smaller ISR (server/peers/eligible_tag.py).
 3. A leader whose `min.insync.replicas` lets it commit without them first *releases* them, with an AlterPartition
-   request for its unchanged ISR.
+   request for its unchanged ISR. By then it has flushed the committed records itself.
 
 So safety does not depend on where `min.insync.replicas` is set, or on when a change of it reaches each broker. The
 controller's view of the setting only decides which replicas are worth keeping.
@@ -53,7 +57,10 @@ def trim_eligible(image: ClusterImage, topic: TopicImage, partition: PartitionIm
     leader = image.brokers.get(partition.leader)
     if not partition.eligible or leader is None:
         return partition
-    if leader.waits_for_eligible and len(partition.isr) < max(2, effective_min_isr(image, topic, leader)):
+
+    is_isr_small = len(partition.isr) < max(2, effective_min_isr(image, topic, leader))
+    are_several_out_of_sync = len(partition.replicas) - len(partition.isr) > 1
+    if leader.waits_for_eligible and (is_isr_small or are_several_out_of_sync):
         return partition
     return without_eligible(partition, partition.eligible)
 

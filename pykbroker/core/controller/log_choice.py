@@ -10,6 +10,8 @@ leader_election.py says when logs are compared, and server/controller/log_compar
 3. A former leader may have records of an epoch that no follower fetched, while its successor has committed records of
    earlier epochs at the same offsets. So a replica that is no candidate counts only up to the offset at which it
    diverges from the best candidate. Followers flush each truncation, so a candidate's log is never the obsolete one.
+   If the candidates have lost the records at that offset, nothing shows the divergence. The obsolete log then beats only
+   another replica that is no candidate, so eligible_leaders.py keeps a flushed copy among the candidates in that case.
 4. Kafka's brokers do not report the epoch of their last record, nor do earlier versions of pykbroker that of a deleted
    one. If such a log takes part, only end offsets are compared. Only the candidates count then, because a long log of
    another replica may be an obsolete one.
@@ -77,6 +79,20 @@ def possibly_diverging(partition: PartitionImage, ends: Mapping[int, LogEnd]) ->
     if not known or (best := max(known))[0] < 0:
         return {}
     return {each: best for each, (epoch, _) in ends.items() if epoch > best[0]}
+
+
+def counted_end(reported: LogEnd, required: LogEnd, epoch_end: LogEnd) -> LogEnd:
+    """Return how far a log counts by rule 3.
+
+    Args:
+        reported: The end of the log.
+        required: The end of the best candidate's log.
+        epoch_end: The log's latest epoch up to that of `required`, and the offset at which that epoch ends.
+    """
+    # A log that lacks the required epoch has other records in its place, however long its earlier epoch is. Compaction
+    # can remove a whole epoch too, but only after a replica has flushed the records that follow it.
+    contains_required = epoch_end >= required
+    return reported if contains_required else epoch_end
 
 
 def choose_log(

@@ -1,6 +1,6 @@
 """Electing the most complete log: after a power cut, and in an unclean election.
 
-A record is committed when all ISR members have it, whether or not they have flushed it. Machines that lose
+A committed record is on all ISR members, but only the leader that committed it has to have flushed it. Machines that lose
 power each lose a different unflushed tail, and followers truncate their logs to match the leader. So if no
 candidate is trusted (core/controller/leader_election.py), the controller asks the registered replicas for their
 log ends, and core/controller/log_choice.py decides.
@@ -26,6 +26,7 @@ from pykbroker.core.controller.log_choice import (
     LogEnd,
     awaited_replicas,
     choose_log,
+    counted_end,
     possibly_diverging,
 )
 from pykbroker.errors import ApiError
@@ -193,11 +194,11 @@ class LogComparison:
         async def check_divergence(broker: BrokerImage, required: LogEnds) -> None:
             epochs = {key: epoch for key, (epoch, _) in required.items()}
             ends = await self._request(broker, lambda peer: epoch_ends(peer, epochs, REQUEST_TIMEOUT_S))
-            for key, (_, end_offset) in required.items():
+            for key, required_end in required.items():
                 if ends is None:
                     del reports[key][broker.id]
-                elif key in ends and ends[key][1] < end_offset:
-                    reports[key][broker.id] = ends[key]
+                elif key in ends:
+                    reports[key][broker.id] = counted_end(reports[key][broker.id], required_end, ends[key])
 
         async with trio.open_nursery() as nursery:
             for broker in image.brokers.values():

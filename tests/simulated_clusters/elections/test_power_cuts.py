@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 import pytest
 import trio
 
@@ -9,6 +11,7 @@ from tests.support.world.admin import create_topic_on, elect_leader
 from tests.support.world.client import batch_of
 from tests.support.world.cluster import NO_FLUSHES, UNLIMITED_RETENTION, Cluster
 from tests.support.world.decorators import on_cluster
+from tests.support.world.reassignment import assert_readable
 from wire.errors import ErrorCode
 
 # The tests decide which replicas have flushed.
@@ -202,6 +205,78 @@ async def test_later_epoch_that_no_follower_fetched_does_not_win(cluster: Cluste
     cluster.heal()
     await cluster.start(first, second, third)
     await cluster.wait_until(lambda: len(cluster.isr("t")) == 3)
+    assert await cluster.consume("t") == [b"one", b"two"]
+
+
+async def write_uncommitted(cluster: Cluster, leader: int, value: bytes) -> int:
+    """Wait until this broker leads, write with acks=1, and return the offset after the reachable followers have fetched."""
+    await cluster.wait_until(lambda: cluster.brokers[leader].replicas.partition("t", 0).is_leader)
+    row = await cluster.send_batch(leader, "t", batch_of(value), acks=1)
+    assert row.error_code == 0
+    await trio.sleep(1)
+    return int(row.base_offset)
+
+
+async def restart_after_power_cut(cluster: Cluster, replicas: Sequence[int]) -> None:
+    for each in replicas:
+        cluster.host(each).crash()
+        if each in cluster.brokers:
+            cluster.kill(each)
+    cluster.heal()
+    await cluster.start(*replicas)
+    await cluster.wait_until(lambda: cluster.isr("t") == {*replicas})
+
+
+@on_cluster(SETTINGS | {"min.insync.replicas": "2"}, brokers=4)
+async def test_log_that_lacks_the_last_epoch_of_the_candidate_does_not_win(cluster: Cluster) -> None:
+    replicas = first, second, third = cluster.others(cluster.controller)
+    await create_topic_on(cluster, "t", *replicas)
+    await cluster.produce("t", b"one")
+    # The second replica misses a record, leads for a moment, and writes another one at that offset.
+    cluster.block_link(first, second)
+    cluster.block_link(second, third)
+    assert await write_uncommitted(cluster, first, b"obsolete") == 1
+    cluster.kill(first)
+    assert await write_uncommitted(cluster, second, b"two") == 1
+    cluster.kill(second)
+    # The third gets the latest epoch. Its first epoch ends at the same offset as the log of the second.
+    assert await write_uncommitted(cluster, third, b"obsolete") == 2
+    await cluster.brokers[third].replicas.partition("t", 0).flush()
+    cluster.kill(third)
+    # The second commits its record, without writing one in its new epoch.
+    cluster.heal()
+    await cluster.start(first, second)
+    await assert_readable(cluster, b"one", b"two")
+    await cluster.brokers[second].replicas.partition("t", 0).flush()
+
+    await restart_after_power_cut(cluster, replicas)
+    assert await cluster.consume("t") == [b"one", b"two"]
+
+
+@on_cluster(SETTINGS, brokers=6)
+async def test_obsolete_log_does_not_win_after_the_candidates_have_lost_their_tails(cluster: Cluster) -> None:
+    replicas = first, second, third, fourth, fifth = cluster.others(cluster.controller)
+    await create_topic_on(cluster, "t", *replicas)
+    await cluster.produce("t", b"one")
+    for each in replicas:
+        await cluster.brokers[each].replicas.partition("t", 0).flush()
+    # The second replica misses a record, leads for a moment, and writes another one at that offset.
+    for other in (first, third, fourth, fifth):
+        cluster.block_link(second, other)
+    assert await write_uncommitted(cluster, first, b"two") == 1
+    cluster.kill(first)
+    assert await write_uncommitted(cluster, second, b"obsolete") == 1
+    await cluster.brokers[second].replicas.partition("t", 0).flush()
+    cluster.kill(second)
+    # The third flushes and commits the record, without writing one in its own epoch. The last two do not flush it.
+    await cluster.wait_until(lambda: cluster.isr("t") == {third, fourth, fifth})
+    await assert_readable(cluster, b"one", b"two")
+    await cluster.brokers[third].replicas.partition("t", 0).flush()
+    await trio.sleep(1)
+    cluster.kill(third)
+    await cluster.wait_until(lambda: cluster.isr("t") == {fourth, fifth})
+
+    await restart_after_power_cut(cluster, replicas)
     assert await cluster.consume("t") == [b"one", b"two"]
 
 

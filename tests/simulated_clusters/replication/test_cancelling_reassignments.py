@@ -7,7 +7,7 @@ from pykbroker.core.cluster.image import NO_LEADER
 from pykbroker.server.cluster.liveness_check import MAX_RESPONSE_S, PROBE_TIMEOUT_S
 from tests.support.seeds import seeded_random
 from tests.support.world.admin import create_topic_on, elect_leader
-from tests.support.world.cluster import UNLIMITED_RETENTION, host_name
+from tests.support.world.cluster import NO_FLUSHES, UNLIMITED_RETENTION, host_name
 from tests.support.world.decorators import on_cluster
 from tests.support.world.reassignment import KEY, assert_readable, reassign, state
 
@@ -141,11 +141,12 @@ async def test_cancellation_does_not_wait_for_a_hanging_added_replica(cluster):
 
 
 @pytest.mark.parametrize("moment", ["at once", "offline", "awaiting the comparison"])
-@on_cluster(SETTINGS | {"min.insync.replicas": "2"}, brokers=5, delay_s=0.001, within_s=600)
+@on_cluster(SETTINGS | NO_FLUSHES | {"min.insync.replicas": "2"}, brokers=5, delay_s=0.001, within_s=600)
 async def test_added_replica_outside_the_isr_stays_if_it_may_have_the_only_copy(cluster, moment):
     sources = cluster.others(cluster.controller)[:2]
     target = await with_target_in_sync(cluster, *sources)
     await cluster.stop(target)
+    await cluster.produce("t", b"releases the target, and is lost in the power cut")
     assert target not in state(cluster).candidates
 
     cut_power(cluster, *sources)

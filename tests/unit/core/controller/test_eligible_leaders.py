@@ -48,6 +48,14 @@ def test_replicas_stay_eligible_while_the_isr_is_too_small(
         assert partition.isr_incarnations.keys() == {*isr, *eligible}
 
 
+@pytest.mark.parametrize(("isr", "eligible"), [((1, 2, 3), ()), ((1, 2), (3, 4))])
+def test_replicas_stay_eligible_while_several_are_outside_the_isr(
+    isr: tuple[int, ...], eligible: tuple[int, ...]
+) -> None:
+    partition = FULL_ISR._replace(replicas=(1, 2, 3, 4), isr=(1, 2, 3, 4))
+    assert trim_eligible(IMAGE, TOPIC, with_isr(partition, isr, INCARNATIONS)).eligible == eligible
+
+
 def test_leader_of_an_earlier_version_gets_no_eligible_replicas() -> None:
     earlier = BROKERS[1]._replace(static_min_isr=0)
     assert trim_eligible(ClusterImage(brokers={1: earlier}), TOPIC, WITH_ELIGIBLE).eligible == ()

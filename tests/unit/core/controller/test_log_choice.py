@@ -10,6 +10,7 @@ from pykbroker.core.controller.log_choice import (
     UNKNOWN_EPOCH,
     awaited_replicas,
     choose_log,
+    counted_end,
     log_end,
     possibly_diverging,
 )
@@ -64,6 +65,17 @@ def test_only_logs_with_a_later_epoch_than_every_candidate_may_diverge() -> None
     assert possibly_diverging(ALONE._replace(eligible=(2,)), ends) == {}
     assert possibly_diverging(ALONE._replace(lost={1: 7}), ends) == {}
     assert possibly_diverging(ALONE, ends | {1: (UNKNOWN_EPOCH, 0)}) == {}
+
+
+@pytest.mark.parametrize(
+    ("epoch_end", "counted"),
+    [((4, 90), (5, 99)), ((4, 95), (5, 99)), ((4, 89), (4, 89)), ((3, 95), (3, 95))],
+    ids=["same end", "longer", "shorter", "lacks the epoch"],
+)
+def test_log_counts_in_full_only_if_it_contains_the_best_candidate(
+    epoch_end: tuple[int, int], counted: tuple[int, int]
+) -> None:
+    assert counted_end(reported=(5, 99), required=(4, 90), epoch_end=epoch_end) == counted
 
 
 def test_epoch_minus_one_of_a_kafka_broker_is_not_taken_for_an_old_epoch() -> None:
