@@ -23,7 +23,6 @@ from tests.programs.simulation.flush_check import check_flushed
 from tests.programs.simulation.log_durability import (
     LogDurabilityCheck,
     check_capped_checkpoints,
-    former_isr_has_committed,
 )
 from tests.programs.simulation.plans import plan_of
 from tests.programs.simulation.run_context import InvariantViolation
@@ -201,14 +200,3 @@ def test_small_limits_name_existing_constants() -> None:
 async def test_small_fetch_steps_yield_although_no_time_passes(name) -> None:
     with small_limits([name]), trio.testing.assert_checkpoints():
         await Context(Mock(clock=CountingClock()), Mock()).yield_if_due()
-
-
-@pytest.mark.parametrize(
-    ("former_isr", "fetched", "expected"),
-    [((1, 2), 58, True), ((1, 2), 57, False), ((1, 2, 3), 58, False), ((1,), 58, False)],
-    ids=["follower has all", "follower lags", "another follower lags", "leader was alone"],
-)
-def test_commit_needs_no_flush_only_if_the_whole_former_isr_has_it(former_isr, fetched, expected) -> None:
-    followers = {2: Mock(log_end_offset=fetched), 3: Mock(log_end_offset=50)}
-    partition = Mock(high_watermark=58, followers=Mock(followers=followers))
-    assert former_isr_has_committed(partition, former_isr) is expected

@@ -22,6 +22,7 @@ from typing import Any, NamedTuple
 import trio
 
 from pykbroker.core.cluster.znodes import DELETE_TOPICS, parse_topic, state_path, topic_path
+from pykbroker.log.log import Log
 from pykbroker.log.state.epochs import NO_EPOCH
 from pykbroker.server.partitions.partition import Partition
 from tests.programs.simulation.run_context import LOSSY_TOPICS, TOPIC, InvariantViolation
@@ -135,7 +136,7 @@ class CommitCheck:
             each for each, broker in self._cluster.alive.items() if broker.registration.last_epoch < 0
         }
         without = [
-            each for each, replica in known.items() if each not in starting and lacks(replica, committed)
+            each for each, replica in known.items() if each not in starting and lacks(replica.log, committed)
         ]
         for member in without:
             if is_trusted(state, member, self._incarnations):
@@ -148,7 +149,8 @@ class CommitCheck:
         earlier = self._high_watermarks.get(partition, last)
         self._high_watermarks[partition] = last
         if partition.is_leader and earlier < last:
-            wanted = min(partition.settings.min_insync_replicas, len(partition.replicas))
+            replication_factor = len({*partition.replicas} - {*partition.adding})
+            wanted = min(partition.settings.min_insync_replicas, replication_factor)
             if len({*partition.replicas} - {*without}) < wanted:
                 raise InvariantViolation(
                     f"{claim}, but brokers {without} lack it and min.insync.replicas is {wanted}"
@@ -252,12 +254,11 @@ def in_sync(cluster: Cluster, state: State) -> list[int]:
     return [each for each in state["isr"] if is_trusted(state, each, incarnations)]
 
 
-def lacks(replica: Partition, committed: Committed) -> bool:
-    """Return whether the replica has no record, or another record, at the committed offset.
+def lacks(log: Log, committed: Committed) -> bool:
+    """Return whether the log has no record, or another record, at the committed offset.
 
     A deleted record counts as present. It can also return after a kill, and then has no known epoch.
     """
-    log = replica.log
     if committed.offset < log.log_start_offset:
         return False
     return log.log_end_offset <= committed.offset or log.epochs.epoch_of(committed.offset) not in (

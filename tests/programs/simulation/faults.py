@@ -32,7 +32,7 @@ from tests.programs.simulation.commit_check import (
 from tests.programs.simulation.delayed_requests import RequestDelayer
 from tests.programs.simulation.disk_errors import CAN_BE_REPEATED, NEED_A_DESCRIPTOR, fail_disk_calls
 from tests.programs.simulation.latencies import HOSTS, Latencies
-from tests.programs.simulation.plans import CONTROLLER, COORDINATOR, FOLLOWER, LEADER, Fault
+from tests.programs.simulation.plans import CONTROLLER, COORDINATOR, DESTRUCTIVE, FOLLOWER, LEADER, Fault
 from tests.programs.simulation.run_context import BROKERS, START_S, TOPIC, InvariantViolation, RunContext
 from tests.support.world.cluster import STORE_HOST
 from tests.support.world.voters import VotingCluster
@@ -78,6 +78,7 @@ class FaultInjector:
             self._back_up()
         victim = self._victim(fault.role)
         self._victims.append(victim)
+        self._context.has_destroyed_data |= fault.kind in DESTRUCTIVE
         self._context.pace.speed_up()
         self._log(f"--- fault {fault}, broker {victim}")
         await method(self, victim)
@@ -251,8 +252,8 @@ class FaultInjector:
             await self._start(victim)
 
     async def _wait_until_expendable(self, victim: int) -> None:
-        """Wait until each of the victim's ISRs has another running member with all committed records."""
-        if is_needed(self._cluster, victim):
+        """If flushed data was destroyed, wait until each of the victim's ISRs has another member with all records."""
+        if self._context.has_destroyed_data and is_needed(self._cluster, victim):
             self.heal_network()
             await self._wait_in_sync()
 
@@ -501,11 +502,16 @@ class FaultInjector:
         )
 
     async def _power_cut(self, victim: int) -> None:
-        """Cut the power of all brokers at once, and restart them.
+        """Cut the power of all machines at once, whatever state the cluster is in, and restart them."""
+        if self._context.has_destroyed_data:
+            await self._replace_flushed_copies()
+        self._cluster.cut_power(self._rng)
+        self.heal_network()
+        await self._cluster.start_store()
+        await self._start_all_staggered()
 
-        Each log is first synced on one of the disks. With flush.messages none is, because acknowledged records must
-        then survive anyway.
-        """
+    async def _replace_flushed_copies(self) -> None:
+        """Sync each log on one of the disks, as an operating system would soon. With flush.messages, the brokers have."""
         self.heal_network()
         await self._wait_in_sync()
         holders: dict[str, list[int]] = {}
@@ -524,9 +530,6 @@ class FaultInjector:
                 if intact_on.get(log, broker_id) == broker_id:
                     disk.open(path).fsync()
             disk.sync_directory("/")
-        for each in BROKERS:
-            self._cluster.kill(each, self._rng)
-        await self._start_all_staggered()
 
     async def _store_unreachable(self, victim: int) -> None:
         """Disconnect all brokers from the metadata store for a while, which may be longer than a session timeout."""

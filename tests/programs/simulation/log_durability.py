@@ -5,8 +5,7 @@ run continues on the original disk.
 
     promise                                  what the recovered copy must have
     a higher recovery point                  every record below it, and the log's topic ID
-    a leader commits alone, or with          every record below the high watermark
-    flush.messages=1
+    a leader commits                         every record below the high watermark
     a truncation                             no checkpoint above the new end
     a flush after a truncation               none of the truncated records
     an append, a compaction, a new epoch     after a kill, exactly the same records
@@ -18,6 +17,7 @@ run continues on the original disk.
 
 Every recovered log must also have the leader epochs, producer state and indexes that its batches imply (log_model.py).
 recovery_rules.py checks how much recovery reads, and what it does if a flushed batch is damaged.
+power_cut_check.py checks the disks of all replicas together.
 """
 
 from __future__ import annotations
@@ -83,7 +83,6 @@ class LogWatch:
     cleaned_upto: int = 0
     epoch: int = -1
     committed: tuple[int, int] | None = None  # the leader epoch and the high watermark, if it was the leader
-    isr: tuple[int, ...] = ()
 
 
 @dataclass
@@ -172,10 +171,7 @@ class LogDurabilityCheck:
         has_committed = (
             committed and seen.committed and committed[0] == seen.committed[0] and committed > seen.committed
         )
-        is_alone = partition.settings.flush_messages is None and len(partition.isr) == 1
-        must_flush = (is_alone and not former_isr_has_committed(partition, seen.isr)) or (
-            partition.settings.flush_messages == 1
-        )
+        must_flush = partition.settings.flush_messages in (None, 1)
         if must_flush and has_committed and partition.high_watermark > promise.durable_end:
             events.append("commit")
             promise.durable_end = partition.high_watermark
@@ -195,7 +191,8 @@ class LogDurabilityCheck:
             }
             events += [event for event, differs in differences.items() if differs]
         seen.recovery_point, seen.committed, seen.bases = log.recovery_point, committed, bases
-        seen.cleaned_upto, seen.epoch, seen.isr = log.cleaned_upto, log.epochs.latest, partition.isr
+        seen.cleaned_upto = log.cleaned_upto
+        seen.epoch = log.epochs.latest
         if log.failure is None and log.log_end_offset and watch.has_all_log_dirs:
             has_transactions = any(each.coordinator_epoch >= 0 for each in log.producers.entries.values())
             if event := next((each for each in events if self._sampler.selects(each, has_transactions)), ""):
@@ -296,16 +293,6 @@ class LogDurabilityCheck:
                 is_durable = all(image.exists(f"{each.path}/{CLEAN_SHUTDOWN}") for each in clean)
             if not is_durable and broker.id not in self._failing_disks():
                 raise InvariantViolation(f"the clean shutdown file of broker {broker.id} is not durable")
-
-
-def former_isr_has_committed(partition: Partition, former_isr: Sequence[int]) -> bool:
-    """Return whether the former ISR had followers, and each has fetched the records below the high watermark.
-
-    A fetch can commit records just before the ISR shrinks, with no check in between. Those needed no flush.
-    """
-    followers = {} if partition.followers is None else partition.followers.followers
-    ends = [followers[each].log_end_offset for each in former_isr if each in followers]
-    return bool(ends) and min(ends) >= partition.high_watermark
 
 
 def check_capped_checkpoints(broker: Broker, log: Log) -> None:

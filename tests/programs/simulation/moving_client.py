@@ -166,7 +166,7 @@ class MovingClient(RetryingClient):
 
     async def _check(self, calm_since_s: float, responsive_since_s: float) -> None:
         context = self._context
-        has_lost_data = (
+        has_lost_data = context.has_destroyed_data and (
             context.restored_backup
             or context.removed_logs.total() > 0
             or log_incarnations(self._cluster) != self._first_incarnations

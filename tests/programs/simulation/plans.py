@@ -48,6 +48,7 @@ COMMON = (
     "slow disk",
     "kill all",
     "kill leaders",
+    "power cut",
 )
 """The faults that are frequent in production. Most bugs need one of them."""
 FOR_VOTERS = frozenset(
@@ -83,6 +84,22 @@ FOR_VOTERS = frozenset(
 
 The others start one broker without a majority, restore a disk, or need a separate metadata store.
 """
+DESTRUCTIVE = frozenset(
+    (
+        "lost disk",
+        "restored disk",
+        "kill all, lost disk",
+        "kill all, lost log",
+        "store restored",
+        "store restored, one broker down",
+        "store restored while running",
+        "machine restored",
+        "corrupt segment",
+        "failed fsync",
+        "lost log directory",
+    )
+)
+"""The faults that can destroy the only flushed copy of a committed record, which a later power cut would then lose."""
 USES_QUORUM = 0.5  # the probability of a quorum, if all faults of the plan allow one
 STALL = "stall connections"  # It overlaps with later faults, which then meet the delayed requests.
 DELAY = "delay requests"  # Its faults are short, and shrink an ISR only if replica.lag.time.max.ms is low.

@@ -54,6 +54,8 @@ class RunContext:
 
     Attributes:
         log: Adds a line to the timeline.
+        replication_factor: The default for new topics.
+        has_destroyed_data: A fault may have destroyed the only flushed copy of a record, or restored older metadata.
         restored_backup: A disk or the metadata store was restored from a backup.
         deleted_upto: The offset of the last acknowledged DeleteRecords request, by topic ID.
         removed_logs: How often a fault has removed a replica with its log directory, by the name of the log.
@@ -62,15 +64,22 @@ class RunContext:
     cluster: Cluster
     seed: int
     log: Callable[[str], None]
+    replication_factor: int = len(BROKERS)
     pace: Pace = field(default_factory=Pace)
+    has_destroyed_data: bool = False
     restored_backup: bool = False
     deleted_upto: dict[bytes, int] = field(default_factory=dict)
     removed_logs: Counter[str] = field(default_factory=Counter)
 
     async def create(
-        self, topic: str, partitions: int = 1, replicas: int = 3, settings: Mapping[str, str] = EMPTY_MAP
+        self,
+        topic: str,
+        partitions: int = 1,
+        replicas: int | None = None,
+        settings: Mapping[str, str] = EMPTY_MAP,
     ) -> None:
         """Create a topic and wait until all brokers know it. Responses can be lost even before the first fault."""
+        replicas = replicas or self.replication_factor
         with trio.fail_after(CREATE_TIMEOUT_S):
             while not self.cluster.isr(topic):
                 with suppress(AssertionError, OSError, trio.BrokenResourceError):

@@ -4,8 +4,8 @@ Every run has a producer and a consumer. Its plan (plans.py) adds other clients 
 short, because most bugs need only two or three faults, and many short runs find more than a few long ones in the same
 time. docs/development/simulation.md lists the invariants that a run checks.
 
-A host loses unflushed data only while all replicas are in sync, and each log stays intact on at least one host. No
-Kafka cluster survives more than that without flush.messages.
+Any host, or all of them, can lose power at any moment. Only after a fault has destroyed flushed data does a power cut wait
+until another replica has the records.
 """
 
 from __future__ import annotations
@@ -50,6 +50,7 @@ from tests.programs.simulation.log_check import LogCheck
 from tests.programs.simulation.log_durability import LogDurabilityCheck
 from tests.programs.simulation.log_mover import LogMover
 from tests.programs.simulation.plans import Plan
+from tests.programs.simulation.power_cut_check import PowerCutCheck
 from tests.programs.simulation.run_context import (
     BROKERS,
     MOVING_TOPIC,
@@ -234,6 +235,7 @@ class Simulation:
         context = RunContext(cluster, self._plan.seed, self.log)
         cluster.monitor.checks += (
             LogDurabilityCheck(cluster, self._plan.seed, self._plan.check_rate, context.deleted_upto),
+            PowerCutCheck(context, self._plan.check_rate),
             StoreDurabilityCheck(cluster, self._plan.seed, self._plan.check_rate),
             partial(check_deletions, context),
         )

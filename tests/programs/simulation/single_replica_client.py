@@ -1,7 +1,8 @@
 """A producer for a topic with replication factor 1, which is the brokers' default.
 
 No other broker can lead these partitions, so each must accept writes again whatever its broker has lost. Acknowledged
-records must survive as long as the broker's log incarnation stays the same (core/controller/leader_election.py).
+records must survive. After a fault has destroyed data, only those of the broker's current log incarnation must
+(core/controller/leader_election.py).
 """
 
 from __future__ import annotations
@@ -56,13 +57,17 @@ class SingleReplicaProducer(RetryingClient):
         return self._context.removed_logs[f"{SINGLE_REPLICA_TOPIC}-{self._index}"]
 
     async def finish(self) -> None:
-        """Check that the partition accepts writes, and has all records of the current log incarnation."""
+        """Check that the partition accepts writes, and has the acknowledged records."""
         # The leader epoch can go back after a restore of the metadata together with a lost disk.
         self._epoch = -1
         with trio.move_on_after(END_S):
             while (incarnation := await self._write()) is None:  # noqa: ASYNC110 - it sends requests
                 await trio.sleep(PAUSE_S)
-            missing, offset = self._acknowledged.get((incarnation, self._removals()), set()), 0
+            if self._context.has_destroyed_data:
+                missing = self._acknowledged.get((incarnation, self._removals()), set())
+            else:
+                missing = set().union(*self._acknowledged.values())
+            offset = 0
             while missing and offset <= max(missing)[0]:
                 found = await self.read(SINGLE_REPLICA_TOPIC, self._index, offset)
                 missing, offset = missing - {*found}, found[-1][0] + 1 if found else offset

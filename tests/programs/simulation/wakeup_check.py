@@ -17,6 +17,7 @@ from unittest.mock import patch
 from trio.lowlevel import Task, current_task
 
 from pykbroker.core.fetch_sessions import FetchSessionCache
+from pykbroker.log.state.epochs import NO_EPOCH
 from pykbroker.server.partitions.partition import Partition
 from pykbroker.server.partitions.partition_reads import READ_COMMITTED
 from pykbroker.server.partitions.waiters import AWAITS_ACKS, WAITING, PartitionWaiters, RequestWaiter
@@ -46,6 +47,7 @@ CONDITIONS: dict[str, Callable[[Partition, Variables], bool]] = {
     "wait_low_watermark": is_deleted,
     "Partition.wait_high_watermark": is_committed,
     "Partition.wait_flushed": is_flushed,
+    "wait_while_held": lambda partition, _: partition.yielding.leader_epoch == NO_EPOCH,
     "Shard._load": lambda partition, _: partition.is_leader,
 }
 """When each caller of `PartitionWaiters.park` must stop waiting, given its local variables."""

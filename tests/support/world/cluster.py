@@ -257,6 +257,17 @@ class Cluster:
         for each in list(self.brokers):
             self.kill(each)
 
+    def cut_power(self, rng: random.Random) -> None:
+        """Cut the power of the metadata store's host and of all brokers' hosts, also of those whose broker is down.
+
+        Each broker loses a random part of its unflushed data, or all of it.
+        """
+        self.kill_store(rng=rng)
+        for broker_id in self.host_names:
+            if broker_id in self.alive:
+                self.kill(broker_id)
+            self.host(broker_id).crash(rng.choice((None, rng)))
+
     async def stop(self, broker_id: int) -> None:
         """Shut a broker down, as SIGTERM does, and wait until it has exited."""
         self.brokers.pop(broker_id).stop()

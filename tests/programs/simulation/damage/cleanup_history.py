@@ -62,11 +62,7 @@ class CleanupHistory(RepairHistory):
         return f"{'compaction' if self.is_compacted else 'retention'}, {rounds} rounds"
 
     async def fill(self):
-        settings = {
-            "segment.bytes": "400",
-            "flush.messages": "1",
-            "min.insync.replicas": self.rng.choice("12"),
-        }
+        settings = self.draw_topic_settings()
         if self.is_compacted:
             settings |= {
                 "cleanup.policy": "compact",
@@ -121,7 +117,8 @@ class CleanupHistory(RepairHistory):
     async def damage_replicas(self):
         cluster = self.cluster
         rng = self.rng
-        await self.settle()
+        await self.write()
+        await self.flush_replicas()
         was_clean = await self.take_down(self.victim)
         self.apply_damage(rng.choice(KINDS), was_clean)
         if rng.random() < 0.5:

@@ -83,12 +83,24 @@ class History:
     async def fill(self):
         """Create and fill the topic, and choose the victim."""
         cluster, rng = self.cluster, self.rng
-        settings = {"segment.bytes": "400", "flush.messages": "1", "min.insync.replicas": rng.choice("12")}
-        await cluster.create_topic(TOPIC, settings=settings)
+        await cluster.create_topic(TOPIC, settings=self.draw_topic_settings())
         for _ in range(rng.randint(13, 20)):
             await self.write()
-        await trio.sleep(SETTLE_S)  # A checkpoint now has the recovery point.
+        await self.flush_replicas()
         self.victim = cluster.partition(TOPIC).replicas[rng.choice((0, 0, 0, 1))]
+
+    def draw_topic_settings(self):
+        settings = {"segment.bytes": "400", "min.insync.replicas": self.rng.choice("12")}
+        if self.rng.random() < 0.25:
+            settings["flush.messages"] = "1"
+        return settings
+
+    async def flush_replicas(self):
+        """Flush the records that are about to be damaged, as time would. Power cuts meet the later ones unflushed."""
+        await self.cluster.wait_until_in_sync(TOPIC)
+        for broker in self.cluster.brokers.values():
+            await broker.replicas.partition(TOPIC, 0).flush()
+        await trio.sleep(SETTLE_S)  # A checkpoint now has the recovery point.
 
     async def run(self):
         cluster = self.cluster

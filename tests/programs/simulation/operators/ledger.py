@@ -1,6 +1,6 @@
 """The acknowledged writes of an operator history, and the checks that the cluster keeps them.
 
-1. The cluster gives up no write that a disk still has.
+1. The cluster gives up no write that a disk still has. A power cut loses none, unless a disk was replaced since.
 2. A node that truncates an acknowledged write keeps it in quarantine.
 3. A write stays readable at the partition's leader. Only a crash may hide it, and only for a while.
 4. A leader does not reuse the offsets of deleted records while another log ends after them.
@@ -13,7 +13,7 @@ from __future__ import annotations
 
 import math
 import re
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
 from contextlib import suppress
 from itertools import count
 from typing import NamedTuple
@@ -62,6 +62,7 @@ class Ledger:
         self._kept: dict[Key, set[int]] = {key: set() for key in PARTITIONS}  # acknowledged and not deleted
         self._held: dict[tuple[int, Key], set[int]] = {}  # what each node's log had at the last check
         self._may_be_hidden: set[int] = set()
+        self._may_be_unflushed: set[int] = set()
         self._deleted_end: dict[Key, int] = {}
         self.has_old_timestamps = False
 
@@ -123,11 +124,25 @@ class Ledger:
 
     # What the operator and the faults excuse.
 
-    def expect_only(self, brokers: Iterable[int], keys: Iterable[Key] = PARTITIONS) -> None:
+    def expect_only(self, brokers: Collection[int], keys: Collection[Key] = PARTITIONS) -> None:
         """Stop expecting the writes that none of these brokers has on its disk."""
-        brokers = [*brokers]
         for key in keys:
             self._expected[key] &= self._stored(key, brokers)
+        self._lower_deleted_ends(brokers, keys)
+
+    def forget_flushes(self) -> None:
+        """Record that a replaced disk may have had the only flushed copy of any write so far."""
+        self._may_be_unflushed = set(self._acknowledged)
+
+    def excuse_unflushed(self) -> None:
+        """Stop expecting the writes that a power cut has lost because of `forget_flushes`."""
+        for key in PARTITIONS:
+            self._expected[key] -= self._may_be_unflushed - self._stored(key, BROKERS)
+        if self._may_be_unflushed:
+            self._lower_deleted_ends(BROKERS, PARTITIONS)
+
+    def _lower_deleted_ends(self, brokers: Collection[int], keys: Iterable[Key]) -> None:
+        for key in keys:
             ends = [end for node in brokers for _, end in self._segments(node, key)]
             self._deleted_end[key] = min(self._deleted_end.get(key, 0), max(ends, default=0))
 

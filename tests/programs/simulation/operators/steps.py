@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import math
 import random
-from collections.abc import AsyncIterator, Callable, Iterable
+from collections.abc import AsyncIterator, Callable, Collection, Iterable
 from contextlib import asynccontextmanager, suppress
 
 import trio
@@ -112,7 +112,7 @@ class Operator:
         self.ledger.forget_disk(node)
         self.ledger.allow_hiding()
         if not self._plan.flushes:
-            self.ledger.expect_only(BROKERS)
+            self.ledger.excuse_unflushed()
 
     async def isolate(self) -> None:
         """Cut a node off until its session has expired, while a client tries to write to both sides."""
@@ -278,6 +278,7 @@ class Operator:
         self.ledger.forget_disk(node)
         self.ledger.allow_hiding()
         self.ledger.expect_only(BROKERS)
+        self.ledger.forget_flushes()
 
     async def recover(self) -> None:
         """Run `pykbroker recover` on a node that lags, while the others run. It must not make that node's logs lead."""
@@ -303,7 +304,7 @@ class Operator:
             self.ledger.check()
             await self._elect(offline, unclean=True)
 
-    async def _elect(self, keys: Iterable[Key], unclean: bool) -> None:
+    async def _elect(self, keys: Collection[Key], unclean: bool) -> None:
         requested = [TopicPartitions(topic=topic, partitions=[index]) for topic, index in keys]
         for node, broker in list(self._cluster.brokers.items()):
             if broker.controller_id == node:

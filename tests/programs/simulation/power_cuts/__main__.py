@@ -1,10 +1,10 @@
-"""Run the power cuts of a lone leader: python -m tests.programs.simulation.lone_leader. See simulation.md."""
+"""Run the power cuts of whole clusters: python -m tests.programs.simulation.power_cuts. See simulation.md."""
 
 from __future__ import annotations
 
 import sys
 
-from tests.programs.simulation.lone_leader.history import outcome
+from tests.programs.simulation.power_cuts.history import outcome
 from tests.programs.simulation.runs import fix_hash_seed
 from tests.programs.simulation.seeded_histories import main
 
