@@ -125,7 +125,10 @@ class MetadataRecovery:
                 "the metadata is lost, but the logs exist (to start a new cluster instead, remove the metadata and each log"
                 " directory's meta.properties; see `pykbroker manual failures`)"
             )
-        noted = metadata_copy.read_count(self._log_dirs.files, self._log_dirs.owned_paths)
+        # This runs every minute, and the files may have left the page cache of a disk that is busy or hangs.
+        noted = await self._threads.run(
+            metadata_copy.read_count, self._log_dirs.files, self._log_dirs.owned_paths
+        )
         progress, stat = await recovery_progress.read_progress(self._store.store)
         if noted.number:
             found = (await self._store.stored_change_count())._replace(losses=progress.losses)

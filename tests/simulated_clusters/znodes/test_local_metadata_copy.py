@@ -25,6 +25,8 @@ async def test_shutdown_waits_for_a_running_write_of_the_copy(
     writing: list[bool] = []
 
     async def run_slowly(work: Callable[..., Any], *arguments: Any, limiter: Any = None) -> Any:
+        if work is metadata_copy.read_count:
+            return work(*arguments)
         writing.append(True)
         assert len(writing) == 1, "two writes overlap"
         await trio.sleep(1)
