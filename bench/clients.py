@@ -196,3 +196,34 @@ def one_message(target: Target, count: int, partitions: int = 1, replicas: int =
         cpu_us = meter.us_per(count)
     times_ms = sorted(times_ms[warm_up:])
     return {"p50": times_ms[len(times_ms) // 2], "p99": times_ms[int(len(times_ms) * 0.99)], "cpu_us": cpu_us}
+
+
+def one_record_requests(
+    target: Target, count: int, partitions: int, replicas: int, is_idempotent: bool
+) -> Figures:
+    """Produce each record in a request of its own, without waiting. Return requests/s and CPU us per request."""
+    failed: list[object] = []
+    config = client_config(target) | {
+        "acks": "all",
+        "enable.idempotence": is_idempotent,
+        "batch.num.messages": 1,
+        "linger.ms": 0,
+        "delivery.report.only.error": True,
+        "on_delivery": lambda error, _: failed.append(error),
+    }
+    with fresh_topic(target, partitions, replicas) as topic:
+        producer = Producer(config)
+
+        def write(record_count: int) -> None:
+            for number in range(record_count):
+                producer.produce(topic, b"x" * 100, partition=number % partitions)
+            assert not producer.flush(TIMEOUT_S), "records were not acknowledged"
+
+        # The first records wait for the connections, the producer ID and the followers' first fetches.
+        producer.list_topics(topic, timeout=10)
+        write(max(partitions, count // 10))
+        meter, begin = CpuMeter(*target.pids), time.perf_counter()
+        write(count)
+        figures = {"rate": count / (time.perf_counter() - begin), "cpu_us": meter.us_per(count)}
+    assert not failed, f"{len(failed)} of {count} failed: {failed[0]}"
+    return figures

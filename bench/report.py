@@ -76,6 +76,9 @@ SERVICE_ROWS = [
     )
 ]
 REPLICA_ROWS = [
+    Row(replicated.REQUESTS, "rate", "one-record requests from one producer, requests/s", True),
+    Row(replicated.IDEMPOTENT_REQUESTS, "rate", "the same with idempotence, requests/s", True),
+    Row(replicated.SERVICE, "p50", f"{replicated.SERVICE}: until it is consumed, median ms", False),
     Row("1 KiB", "rate", "produce 1 KiB, records/s", True),
     Row("1 KiB", "cpu_us", "produce 1 KiB, CPU time per record, us", False),
     Row(replicated.LATENCY, "p50", "one record at a time, median ms", False),
@@ -125,8 +128,9 @@ def replicas_table(is_trial: bool) -> str:
         arguments = argparse.Namespace(scale=0.001, warm_up=0, rounds=1)
     else:
         arguments = argparse.Namespace(scale=0.5, warm_up=replicated.WARM_UP_ROUNDS, rounds=3)
+    kinds = {"produce", "latency", "requests", "service"}
     with tempfile.TemporaryDirectory(prefix="replicated-") as folder:
-        replicated.measure(results.brokers, Path(folder), results, {"produce", "latency"}, arguments)
+        replicated.measure(results.brokers, Path(folder), results, kinds, arguments)
     return render_medians(results, REPLICA_ROWS, COMPARED, with_ratio=True)
 
 

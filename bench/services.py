@@ -42,6 +42,7 @@ class Workload:
     records_per_s: int
     groups: int
     producer_config: dict[str, object] = field(default_factory=dict)
+    replicas: int = 1
 
 
 WORKLOADS = {
@@ -86,7 +87,7 @@ def run_workload(
     count = max(1, int(workload.records_per_s * duration_s))
     warm_up_count = int(count * WARM_UP_SHARE)
     values = json_events(DISTINCT_VALUES)
-    with fresh_topic(target, workload.partitions) as topic, ExitStack() as stack:
+    with fresh_topic(target, workload.partitions, workload.replicas) as topic, ExitStack() as stack:
         consumers = [
             stack.enter_context(closing(subscribe(target, topic, f"{topic}-{number}")))
             for number in range(workload.groups)
