@@ -9,15 +9,20 @@ checked too, and the responses that are ready are sent together. One flush can c
 connections get their turns after every MAX_RESPONSES_AT_ONCE.
 
 The price is paid when a leader crashes or a follower hangs. All waiting requests then fail or time out, although the next
-leader may have their batches, and a producer without idempotence writes them again. So if a request's partition has in-sync
-followers, at most MAX_REPLICATED_REQUESTS wait with it, and only the last one may take their records beyond
-MAX_REPLICATED_BYTES. An only replica has no failover, and is limited only by memory (server/net/pipelining.py).
+leader may have their batches, and a producer without idempotence writes them again. So there are these limits:
+
+1. If a request's partition has in-sync followers, at most MAX_REPLICATED_REQUESTS wait, and only the last one may take
+   their records beyond MAX_REPLICATED_BYTES. An only replica has no failover, and is exempt.
+2. If one of those followers has stopped fetching, the request is the last one. Otherwise the retries would fill the queue
+   again after each timeout. The follower of an idle broker looks the same, which costs one round trip.
+3. The memory of all queues is limited (server/net/pipelining.py).
 
 The request that reaches a limit is not queued. It waits as its connection's current request, so nothing more is read until
 all of them have their responses.
 
-Example: a producer sends 1,000 small requests while a follower hangs. 127 are queued, the next one mutes the connection, and
-872 stay in the socket. If the leader crashes now, the producer sends all 1,000 to the new leader, which has 128 of them.
+Example: a follower hangs, and just then a producer sends 1,000 small requests. 255 are queued, the next one mutes the
+connection, and 744 stay in the socket. If the leader crashes now, the producer sends all 1,000 to the new leader, which
+has 256 of them. If they time out instead, the leader takes the following requests one at a time, as Kafka does.
 """
 
 from __future__ import annotations
@@ -37,7 +42,9 @@ if TYPE_CHECKING:
 Encode = Callable[["ProduceResponse"], ResponseFrame | None]
 
 MAX_RESPONSES_AT_ONCE = 256  # Encoding them takes a millisecond or two.
-MAX_REPLICATED_REQUESTS = 128
+MAX_REPLICATED_REQUESTS = (
+    256  # With 32, a request took 1.8 times the CPU time. Without a limit, it took a tenth less.
+)
 MAX_REPLICATED_BYTES = 4 * 1024 * 1024
 
 
@@ -59,6 +66,8 @@ class ProducePipeline:
         record_bytes = self._record_bytes + operation.appender.record_bytes
         is_full = len(self._requests) + 1 >= MAX_REPLICATED_REQUESTS or record_bytes >= MAX_REPLICATED_BYTES
         if is_full and operation.has_in_sync_followers():
+            return False
+        if operation.has_silent_follower(self._connection.last_active_ms):
             return False
         charge = self._connection.pipeline_request()
         if not charge:

@@ -49,6 +49,15 @@ class DelayedProduce(DelayedOperation[ProduceResponse]):
         """Return whether another broker could take over a pending partition, together with the unacknowledged batch."""
         return any(len(batch.partition.isr) > 1 for batch in self.appender.pending)
 
+    def has_silent_follower(self, now_ms: int) -> bool:
+        """Return whether an in-sync follower of a pending partition has stopped fetching."""
+        for batch in self.appender.pending:
+            followers = batch.partition.followers
+            since_ms = now_ms - batch.partition.options.follower_timeout_ms
+            if followers is not None and followers.has_silent_follower(since_ms, counts_eligible=False):
+                return True
+        return False
+
     def watch(self, on_resume: Callable[[], None] | None) -> None:
         is_settled = self._settle()
         partitions = () if is_settled else (self.appender.pending[self._settled_count].partition,)

@@ -256,11 +256,12 @@ class LeaderState:
 
     def has_silent_follower(self, since_ms: int, counts_eligible: bool = True) -> bool:
         """Return whether an electable follower has not fetched since `since_ms`. It may lead or follow another leader."""
-        return any(
-            each.last_seen_ms < since_ms
-            for broker_id, each in self.followers.items()
-            if broker_id in self.maximal_isr and (counts_eligible or broker_id not in self.eligible)
-        )
+        # Each pipelined write calls this, so the cheap condition comes first.
+        for broker_id, follower in self.followers.items():
+            is_silent = follower.last_seen_ms < since_ms and broker_id in self.maximal_isr
+            if is_silent and (counts_eligible or broker_id not in self.eligible):
+                return True
+        return False
 
     # The high watermark.
 

@@ -7,11 +7,11 @@ A pipelined request has given up its records and its buffer. What remains are it
 times their encoded size. That size is limited for a request and for the broker. At a limit, the next request simply
 waits for the earlier ones.
 
-A connection has no fixed limit, because librdkafka sends one request per partition, and needs thousands of them under way
+A connection has no fixed share, because librdkafka sends one request per partition, and needs thousands of them under way
 on a slow disk. Instead, it may hold as much as it leaves free for the others. So one busy connection gets half of the
 broker's limit, or about 8,000 small requests, and three get a quarter each.
 
-Requests can wait for many seconds if a follower or a disk hangs, and about 100 such connections use up the limit. So that
+Requests can wait for many seconds if a follower or a disk hangs, and about 60 such connections use up the limit. So that
 they do not slow down the producers of other partitions, a connection may always hold GUARANTEED_BYTES. That is 32 small
 requests, and half the size of the one waiting request that any connection may hold without a charge.
 """

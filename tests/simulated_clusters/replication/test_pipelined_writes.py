@@ -73,11 +73,13 @@ async def test_requests_share_the_round_trips_to_the_followers(cluster):
 @on_cluster(SETTINGS)
 async def test_crash_leaves_a_limited_number_of_unacknowledged_batches_in_their_order(cluster):
     client, _ = await prepare(cluster, LEADER, FOLLOWER, OTHER)
-    cluster.pause(OTHER)
+    cluster.pause(FOLLOWER)
     await send(client, map(batch_of, values(500)))
     await trio.sleep(1)
+    cluster.kill(FOLLOWER)
     cluster.kill(LEADER)
-    cluster.resume(OTHER)
+    await cluster.wait_until(lambda: cluster.partition("t").leader == OTHER)
+    await cluster.start(FOLLOWER)
 
     await cluster.produce("t", b"last")
     assert await cluster.consume("t", 1) == [*values(MAX_REPLICATED_REQUESTS), b"last"]
@@ -95,6 +97,21 @@ async def test_size_of_the_waiting_records_is_limited(cluster, monkeypatch):
         assert partition.log_end_offset == committed + 3
         cluster.resume(FOLLOWER)
         assert await receive_errors(client, 5) == [0] * 5
+
+
+@on_cluster(SETTINGS)
+async def test_requests_for_a_silent_follower_are_appended_one_at_a_time(cluster):
+    client, partition = await prepare(cluster, LEADER, FOLLOWER)
+    cluster.pause(FOLLOWER)
+    await send(client, map(batch_of, values(10)), timeout_ms=3100)
+    assert await receive_errors(client, 10) == [ErrorCode.REQUEST_TIMED_OUT] * 10
+
+    for connection in (client, await cluster.connect(LEADER)):
+        await send(connection, map(batch_of, values(10)))
+    await trio.sleep(0.1)
+    assert partition.log_end_offset == 1 + 10 + 2
+    cluster.resume(FOLLOWER)
+    assert await receive_errors(client, 10) == [0] * 10
 
 
 @on_cluster(SETTINGS)
