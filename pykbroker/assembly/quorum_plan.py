@@ -24,7 +24,7 @@ from pykbroker.config.loading import MOUNTED_FILES, LoadedSettings
 from pykbroker.config.metadata_exposure import (
     exposure_warnings,
     reject_authorizer_bypass,
-    remote_bypass_warning,
+    reject_remote_bypass,
 )
 from zk.ensemble.replica import ACCEPTED_EPOCH_FILE
 from zk.storage import DATA_NAME
@@ -54,10 +54,10 @@ def plan_metadata_ports(
             )
             zookeeper_listen = None
     reject_authorizer_bypass(config, listeners, zookeeper_listen)
+    if plan is not None and not listeners:
+        reject_remote_bypass(config, *plan.outgoing)
     for warning in exposure_warnings(config, listeners, zookeeper_listen):
         logger.warning("%s", warning)
-    if plan is not None and not listeners and (bypass := remote_bypass_warning(config, *plan.outgoing)):
-        logger.warning("%s", bypass)
     return plan, zookeeper_listen
 
 

@@ -1,8 +1,8 @@
 """Checks of the ports that expose the metadata of a cluster whose other listeners are secured.
 
 The authorizer does not apply to a metadata port without authentication, and that port's clients can rewrite the ACLs. A
-node therefore refuses to open one, unless the settings give User:ANONYMOUS that access anyway. Kafka cannot run with the
-refused settings either, because its authorizer denies the nodes' own anonymous requests. Other exposures get a warning.
+node therefore refuses to open one, or to store its metadata through one, unless its settings give User:ANONYMOUS that access
+anyway. Other exposures get a warning.
 """
 
 from __future__ import annotations
@@ -29,9 +29,7 @@ def reject_authorizer_bypass(
         if listener.protocol == "PLAINTEXT":
             raise StartError(
                 f"the controller listener {listener} is PLAINTEXT, so it would bypass the authorizer: any client that"
-                f" reaches it {EXPOSED}. Map {listener.name} to SSL or SASL_SSL in listener.security.protocol.map;"
-                " `pykbroker manual security` has the settings, and the steps for a running cluster. To give clients"
-                f" without credentials full access instead, add {ANONYMOUS} to {SUPER_USERS}",
+                f" reaches it {EXPOSED}. {_listener_fix(listener.name)}",
                 ExitCode.CONFIG,
             )
     if zookeeper_listen is not None:
@@ -41,6 +39,24 @@ def reject_authorizer_bypass(
             f" add {ANONYMOUS} to {SUPER_USERS}",
             ExitCode.CONFIG,
         )
+
+
+def reject_remote_bypass(config: BrokerConfig, listener: str, protocol: str) -> None:
+    """Raise StartError if the listener through which this broker reaches the controllers bypasses its authorizer."""
+    if protocol == "PLAINTEXT" and not _allows_anonymous(authorizer_settings(config)):
+        raise StartError(
+            f"the controllers' listener {listener} is PLAINTEXT, so it would bypass this broker's authorizer: any client"
+            f" that reaches it {EXPOSED}. {_listener_fix(listener)}",
+            ExitCode.CONFIG,
+        )
+
+
+def _listener_fix(name: str) -> str:
+    return (
+        f"Map {name} to SSL or SASL_SSL in listener.security.protocol.map; `pykbroker manual security` has the settings,"
+        " and the steps for a running cluster. To give clients without credentials full access instead, add"
+        f" {ANONYMOUS} to {SUPER_USERS}"
+    )
 
 
 def exposure_warnings(
@@ -64,19 +80,6 @@ def exposure_warnings(
             f"--zookeeper-listen {zookeeper_listen} has no authentication: any client that reaches it {EXPOSED};"
             " use a controller listener with SSL or SASL_SSL instead"
         )
-
-
-def remote_bypass_warning(config: BrokerConfig, listener: str, protocol: str) -> str | None:
-    """Return a warning if the listener through which this broker reaches the controllers bypasses its authorizer.
-
-    That is no error, because Kafka runs if only the controllers' settings allow User:ANONYMOUS.
-    """
-    if protocol != "PLAINTEXT" or authorizer_settings(config) is None:
-        return None
-    return (
-        f"The controllers' listener {listener} is PLAINTEXT, so it bypasses this broker's authorizer: any client that"
-        f" reaches it {EXPOSED}; map {listener} to SSL or SASL_SSL in listener.security.protocol.map on all nodes"
-    )
 
 
 def is_security_configured(

@@ -279,20 +279,26 @@ def test_open_metadata_port_needs_an_authorizer_that_allows_anonymous_clients(mo
     start({"allow.everyone.if.no.acl.found": "true"})
 
 
-@pytest.mark.parametrize(("node", "more"), [(0, SSL_CONTROLLER), (7, {"roles": "broker"})])
-def test_node_with_an_authorizer_and_no_open_metadata_port_starts(node, more) -> None:
-    loaded = settings(node, **more, **AUTHORIZER)
+@pytest.mark.parametrize(
+    ("node", "more"),
+    [
+        (0, SSL_CONTROLLER),
+        (7, SSL_CONTROLLER | {"roles": "broker"}),
+        (7, {"roles": "broker", "super.users": "User:ANONYMOUS"}),
+    ],
+)
+def test_node_with_an_authorizer_that_no_metadata_port_bypasses_starts(node, more) -> None:
+    loaded = settings(node, **AUTHORIZER | more)
     found, _ = plan_metadata_ports(loaded.config, loaded.paths, None)
     assert found is not None
 
 
-@pytest.mark.parametrize(
-    ("more", "warns"), [(AUTHORIZER, True), (AUTHORIZER | SSL_CONTROLLER, False), ({}, False)]
-)
-def test_broker_warns_if_the_listener_of_its_controllers_bypasses_its_authorizer(more, warns, caplog) -> None:
-    loaded = settings(7, roles="broker", **more)
-    plan_metadata_ports(loaded.config, loaded.paths, None)
-    assert ("bypasses this broker's authorizer" in caplog.text) == warns
+def test_broker_refuses_controllers_whose_listener_bypasses_its_authorizer() -> None:
+    loaded = settings(7, roles="broker", **AUTHORIZER)
+    with pytest.raises(
+        StartError, match="CONTROLLER is PLAINTEXT, so it would bypass this broker's authorizer"
+    ):
+        plan_metadata_ports(loaded.config, loaded.paths, None)
 
 
 def test_ssl_client_auth_for_the_controller_listener_is_not_reported_as_unused() -> None:
