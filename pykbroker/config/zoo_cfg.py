@@ -74,6 +74,7 @@ class ZooCfg(NamedTuple):
 
     Attributes:
         four_letter_words: The allowed commands; None allows all.
+        accepts_open_peer_ports: `sslQuorum=false` is set, and not only the default.
         ignored: The properties and environment variables that have no effect.
     """
 
@@ -92,6 +93,7 @@ class ZooCfg(NamedTuple):
     listens_on_all_ips: bool
     server_id: int | None
     servers: dict[int, EnsembleServer]
+    accepts_open_peer_ports: bool
     ignored: tuple[str, ...]
 
     @property
@@ -153,6 +155,8 @@ def _parse(properties: Mapping[str, Property]) -> ZooCfg:
     others = [name for name in values if name not in SUPPORTED]
     for name in others:
         _reject_unsupported(name, values[name], is_ensemble=len(servers) > 1)
+    # Any value that asks for TLS has been rejected.
+    ssl_quorum = [name for name in others if normalized(name) == "sslquorum" and values[name]]
 
     def number(name: str, minimum: int, maximum: int = MAX_INT) -> int | None:
         return _parse_number(name, values[name], minimum, maximum) if values.get(name) else None
@@ -177,7 +181,10 @@ def _parse(properties: Mapping[str, Property]) -> ZooCfg:
         listens_on_all_ips=values.get("quorumListenOnAllIPs", "").lower() in ("true", "yes", "1"),
         server_id=number("myid", 0) if len(servers) > 1 else None,
         servers=servers,
-        ignored=tuple(_display_name(name, properties[name].source) for name in others),
+        accepts_open_peer_ports=bool(ssl_quorum),
+        ignored=tuple(
+            _display_name(name, properties[name].source) for name in others if name not in ssl_quorum
+        ),
     )
 
 

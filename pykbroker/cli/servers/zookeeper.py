@@ -36,6 +36,12 @@ from zk.server import Limits
 
 logger = get_logger(__name__)
 
+OPEN_PEER_PORTS = (
+    "an ensemble's quorum and election ports have no authentication, so any host that reaches them could join and read"
+    " all znodes. Restrict them to the other servers with a firewall, and confirm that with sslQuorum=false in zoo.cfg;"
+    " or use a quorum of controllers with TLS (`pykbroker manual security`)"
+)
+
 
 @command("pykbroker zookeeper --listen 127.0.0.1:2181")
 def zookeeper(
@@ -67,6 +73,8 @@ def zookeeper(
         config, os.environ, ZooKeeperOptions(listen, data_dir, tick_ms, max_connections_per_ip)
     )
     tls = server_tls(tls_certificate, tls_client_ca)
+    if tls_client_ca is not None and plan.server_id is not None and not plan.config.accepts_open_peer_ports:
+        raise ConfigError("--tls-client-ca", tls_client_ca, OPEN_PEER_PORTS)
     with ExitStack() as stack:
         default = layout_of(DEFAULT_DATA_DIR)
         if default is not None and os.path.abspath(plan.data_dir) == default.store_dir:

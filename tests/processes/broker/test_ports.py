@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import os
 import re
 import socket
 import ssl
+import subprocess
 import sys
 from collections.abc import Callable, Iterator
 from contextlib import closing, suppress
@@ -20,6 +22,7 @@ from pykbroker.cli.traffic import proxy_options
 from pykbroker.config.jaas import PLAIN_MODULE
 from pykbroker.config.listeners import broker_listeners
 from pykbroker.config.loading import load
+from pykbroker.errors import ExitCode
 from pykbroker.testing import Broker, Cluster
 from pykbroker.testing.control_port import control
 from pykbroker.testing.security import certificates
@@ -191,6 +194,28 @@ def test_zookeeper_quorum_and_election_ports(start: Start) -> None:
     assert all(is_loopback_only(port) for own in ports for port in own)
     assert "TLS applies only to the client port" in second.err
     assert (second.work_dir / "data" / "myid").read_text() == "2\n"
+
+
+def test_zookeeper_with_client_certificates_needs_a_confirmation_of_open_peer_ports(
+    start: Start, tmp_path: Path
+) -> None:
+    options = f"--tls-certificate={certificates().broker}", f"--tls-client-ca={certificates().ca}"
+    lines = [f"server.{n}={LOOPBACK}:{free_port()}:{free_port()};{LOOPBACK}:{free_port()}" for n in (1, 2)]
+    environ = {"ZOO_SERVERS": " ".join(lines), "ZOO_DATA_DIR": "data", "ZOO_MY_ID": "1"}
+    refused = subprocess.run(
+        [sys.executable, "-m", "pykbroker", "zookeeper", *options],
+        cwd=tmp_path,
+        env=os.environ | environ,
+        capture_output=True,
+        text=True,
+        timeout=DEADLINE_S,
+        check=False,
+    )
+    assert refused.returncode == ExitCode.CONFIG
+    assert "quorum and election ports have no authentication" in refused.stderr
+
+    confirmed = start(*options, command="zookeeper", environ=environ | {"ZOO_CFG_EXTRA": "sslQuorum=false"})
+    assert is_loopback_only(confirmed.address[1])
 
 
 def test_metadata_server_of_cluster_with_sasl(start: Start, tmp_path: Path) -> None:

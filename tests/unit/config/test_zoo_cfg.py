@@ -56,8 +56,9 @@ def test_ensemble_file_is_parsed() -> None:
     assert (config.min_session_timeout_ms, config.max_session_timeout_ms) == (None, 60_000)
     assert config.four_letter_words == {"ruok", "mntr", "srvr"}
     assert config.listens_on_all_ips
+    assert config.accepts_open_peer_ports
     assert found.warnings == (
-        "Ignoring unsupported settings: autopurge.purgeInterval, peerType, sslQuorum, quorum.auth.enableSasl",
+        "Ignoring unsupported settings: autopurge.purgeInterval, peerType, quorum.auth.enableSasl",
     )
 
 
