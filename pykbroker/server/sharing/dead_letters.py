@@ -3,8 +3,9 @@
 Each record that was rejected or reached the delivery count limit becomes a new record, whose headers identify the
 original. The key and value are copied if the group enables that. The original stays in the ARCHIVING state until the
 write completes, and the next leader resumes the work, so a dead letter may be duplicated. It also stays there while the
-topic is unavailable. Only after an error that waiting cannot fix, such as a topic that accepts no dead letters, is it
-archived without one, because its group would otherwise stop forever.
+topic is unavailable, missing or not enabled, until an operator corrects that. Only if the topic rejects the record itself is
+the original archived without a dead letter, because its group would otherwise stop forever. An emulated Kafka also does
+that if the topic may not be used.
 
 Kafka counterpart: ShareGroupDLQStateManager.
 """
@@ -54,7 +55,7 @@ Content = tuple[bytes | None, bytes | None]  # The key and value.
 
 
 class TopicUnavailableError(Exception):
-    """The dead-letter topic has rejected several attempts, but a later one can succeed."""
+    """The dead-letter topic has rejected several attempts, but a later one can succeed, at least after a correction."""
 
 
 class DeadLetterWriter(NamedTuple):
@@ -116,11 +117,15 @@ class DeadLetterWriter(NamedTuple):
                 await self._append(name, source_index, batch)
                 return
             except (ApiError, OSError) as error:
-                if isinstance(error, ApiError) and not error.code.retriable:
+                if isinstance(error, ApiError) and not self._can_wait_for(error):
                     raise
                 if backoff_s is None:
                     raise TopicUnavailableError(error) from error
             await trio.sleep(backoff_s)
+
+    def _can_wait_for(self, error: ApiError) -> bool:
+        is_misconfigured = error.code is ErrorCode.INVALID_TOPIC_EXCEPTION
+        return error.code.retriable or (is_misconfigured and self.config().release is None)
 
     async def _get_or_create_topic(self, name: str) -> TopicImage:
         """Return the dead-letter topic, creating it if that is enabled. Raise ApiError if it may not be used."""

@@ -17,7 +17,7 @@ from wire.records.markers import EndMarker, build_marker
 from wire.records.record import Record, build_batch
 
 ACCEPT, RELEASE, REJECT = 1, 2, 3
-BROKER, GROUP = 4, 32
+TOPIC, BROKER, GROUP = 2, 4, 32
 
 
 async def configure(target: BrokerWithFaults, kind: int, name: str, **settings: str) -> None:
@@ -48,6 +48,10 @@ async def fetch_and_acknowledge(client: Client, *rounds: list[int]) -> None:
     await client.request("FindCoordinator", coordinator_keys=["g"])
     join = {"group_id": "g", "member_id": "m", "member_epoch": 0}
     response = await client.request("ShareGroupHeartbeat", 1, subscribed_topic_names=["orders"], **join)
+    while not (response.assignment and response.assignment.topic_partitions):  # Kafka assigns them later.
+        await trio.sleep(1)
+        join["member_epoch"] = response.member_epoch
+        response = await client.request("ShareGroupHeartbeat", 1, **join)
     topic_id = response.assignment.topic_partitions[0].topic_id
     rows = [FetchTopic(topic_id=topic_id, partitions=[FetchPartition(partition_index=0)])]
     limits = {"max_wait_ms": 500, "min_bytes": 1, "max_records": 9, "batch_size": 9}
@@ -130,7 +134,27 @@ def test_rejected_dead_letter_does_not_block_others() -> None:
     run_with_faults(main)
 
 
-def test_record_is_archived_if_the_topic_accepts_no_dead_letters(caplog: pytest.LogCaptureFixture) -> None:
+@pytest.mark.parametrize("problem", ["does not exist", "does not have errors.deadletterqueue.group.enable"])
+def test_dead_letter_waits_until_its_topic_can_be_used(problem, caplog) -> None:
+    async def main(target: BrokerWithFaults) -> None:
+        await prepare(target, "true", b"a")
+        await configure(target, BROKER, "", errors_deadletterqueue_auto_create_topics_enable="false")
+        if problem != "does not exist":
+            await create_topic(target.broker, "dlq.g", 1, {})
+        async with await target.connect("member") as client:
+            await fetch_and_acknowledge(client, [REJECT])
+        await trio.sleep(20)
+        assert "until the dead-letter topic dlq.g is available" in caplog.text
+        assert f"the topic {problem}" in caplog.text
+
+        await ensure_topic(target.broker, "dlq.g")
+        await configure(target, TOPIC, "dlq.g", errors_deadletterqueue_group_enable="true")
+        assert [each.value for each in await wait_for_dead_letters(target, 1)] == [b"a"]
+
+    run_with_faults(main)
+
+
+def test_emulated_kafka_archives_a_record_if_the_topic_accepts_no_dead_letters(caplog) -> None:
     async def main(target: BrokerWithFaults) -> None:
         await create_topic(target.broker, "dlq.g", 1, {})
         await prepare(target, "true", b"a")
@@ -140,7 +164,7 @@ def test_record_is_archived_if_the_topic_accepts_no_dead_letters(caplog: pytest.
             while "group g is archiving records of orders-0 from offset 0" not in caplog.text:  # noqa: ASYNC110 - no event to wait for
                 await trio.sleep(0.1)
 
-    run_with_faults(main)
+    run_with_faults(main, settings={"pykbroker.emulate": "4.4"})
 
 
 def test_nonadjacent_records_of_one_batch_become_dead_letters() -> None:
