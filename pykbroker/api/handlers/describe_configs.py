@@ -16,13 +16,14 @@ from collections.abc import Hashable, Iterable, Sequence
 from pykbroker.api.context import Context
 from pykbroker.api.eager import eager
 from pykbroker.config.client_metrics import describe_client_metrics
-from pykbroker.config.config_entry import ConfigEntry
+from pykbroker.config.config_entry import ConfigEntry, ConfigSource, ConfigSynonym
 from pykbroker.config.group import describe_group
 from pykbroker.config.topic import describe_topic
 from pykbroker.core.cluster.topics import invalid_topic_name
 from pykbroker.core.cluster.znodes import sanitize
 from pykbroker.core.controller.config_rules import ConfigResourceType, check_broker_name, check_resource_type
 from pykbroker.core.controller.duplicate_names import distinct, limit_duplicates
+from pykbroker.core.controller.internal_topics import effective_settings
 from pykbroker.errors import ApiError
 from pykbroker.server.cluster.broker_loggers import levels
 from wire.errors import ErrorCode
@@ -125,7 +126,18 @@ def _broker_configs(ctx: Context, name: str, keys: Sequence[str] | None) -> Iter
     if not name:
         return ctx.broker.config.describe_default(keys)
     check_broker_name(name, ctx.broker.id)
-    return ctx.broker.config.describe(keys)
+    effective = effective_settings(ctx.broker.config, ctx.broker.metadata.image)
+    return [
+        _with_default(entry, str(effective[entry.name])) if entry.name in effective else entry
+        for entry in ctx.broker.config.describe(keys)
+    ]
+
+
+def _with_default(entry: ConfigEntry, value: str) -> ConfigEntry:
+    """Report a default that depends on the number of brokers."""
+    if entry.source is not ConfigSource.DEFAULT:
+        return entry
+    return entry._replace(value=value, synonyms=(ConfigSynonym(entry.name, value, ConfigSource.DEFAULT),))
 
 
 def _group_configs(ctx: Context, name: str, keys: Sequence[str] | None) -> Iterable[ConfigEntry]:

@@ -44,6 +44,16 @@ def min_isr(name: str, config: BrokerConfig, replica_count: int) -> int:
     return KAFKA_DEFAULT_MIN_ISR
 
 
+def effective_settings(config: BrokerConfig, image: ClusterImage) -> dict[str, int]:
+    """Return the values that a new internal topic would get now, by the names of their broker settings."""
+    values = {}
+    for name, setting in REPLICATION_SETTINGS.items():
+        values[setting] = replication_factor(name, config, image)
+        if name in MIN_ISR_SETTINGS:
+            values[MIN_ISR_SETTINGS[name]] = min_isr(name, config, values[setting])
+    return values
+
+
 def is_created_short(topic: NewTopic, config: BrokerConfig) -> bool:
     """Return whether this is the automatic creation of an internal topic with too few brokers for Kafka's default.
 

@@ -7,10 +7,12 @@ import trio
 
 from pykbroker.core.cluster import znodes
 from pykbroker.core.cluster.topics import OFFSETS_TOPIC
+from pykbroker.core.controller.config_rules import ConfigResourceType
 from pykbroker.core.controller.internal_topics import MIN_ISR_SETTINGS, REPLICATION_SETTINGS, internal_topic
 from pykbroker.testing.simulated.world import MemoryWorld
 from tests.support.world.cluster import Cluster
 from tests.support.world.decorators import in_world
+from wire.messages.describe_configs import DescribeConfigsResource
 from wire.messages.offset_commit import OffsetCommitRequestPartition, OffsetCommitRequestTopic
 
 
@@ -274,4 +276,34 @@ async def test_topic_from_a_broker_that_has_not_seen_the_third_grows(world):
             await cluster.request(1, "FindCoordinator", 3, key="g")
         cluster.heal()
         await cluster.wait_until(lambda: replica_counts(cluster) == {3})
+        nursery.cancel_scope.cancel()
+
+
+@pytest.mark.parametrize(
+    ("count", "configured", "min_isr", "expected"),
+    [
+        (2, None, None, ("2", "1")),
+        (3, None, None, ("3", "2")),
+        (3, "2", None, ("2", "1")),
+        (3, None, "1", ("3", "1")),
+    ],
+)
+@in_world()
+async def test_describe_configs_reports_what_the_topics_get(world, count, configured, min_isr, expected):
+    async with trio.open_nursery() as nursery:
+        cluster = await start_cluster(world, nursery, count, configured, min_isr=min_isr)
+        resource = DescribeConfigsResource(
+            resource_type=ConfigResourceType.BROKER, resource_name=str(count - 1)
+        )
+        response = await cluster.request(
+            count - 1, "DescribeConfigs", resources=[resource], include_synonyms=True
+        )
+        entries = {each.name: each for each in response.results[0].configs}
+
+        for name, min_isr_setting in MIN_ISR_SETTINGS.items():
+            topic = cluster.brokers[count - 1].metadata.image.topics[name]
+            assert (str(len(topic.partitions[0].replicas)), topic.config["min.insync.replicas"]) == expected
+            described = entries[REPLICATION_SETTINGS[name]], entries[min_isr_setting]
+            assert tuple(each.value for each in described) == expected
+            assert tuple(each.synonyms[0].value for each in described) == expected
         nursery.cancel_scope.cancel()
