@@ -32,7 +32,8 @@ def delete_records(partition: Partition, before_offset: int, is_flush_late: bool
     """
     partition.check_leader()
     name = f"{partition.topic}-{partition.index}"
-    if "delete" not in partition.settings.cleanup_policy:
+    policy = partition.settings.cleanup_policy
+    if "compact" in policy and "delete" not in policy:
         raise ApiError(
             ErrorCode.POLICY_VIOLATION,
             f"records of {name} cannot be deleted: cleanup.policy does not contain 'delete'",

@@ -78,11 +78,13 @@ async def test_compact_only_topic_returns_policy_violation(broker: StorageBroker
     broker.set_topics(
         topic("t", config={"cleanup.policy": "compact"}),
         topic("both", config={"cleanup.policy": "compact,delete"}),
+        topic("neither", config={"cleanup.policy": ""}),
     )
-    for name in ("t", "both"):
+    for name in ("t", "both", "neither"):
         broker.partition(name).append_as_leader(keyed_batch(b"k"), AppendOrigin.CLIENT, 1)
     assert await delete(broker, 1) == (ErrorCode.POLICY_VIOLATION, -1)
     assert await delete(broker, 1, "both") == (0, 1)
+    assert await delete(broker, 1, "neither") == (0, 1)
 
 
 async def test_internal_topic_is_rejected(broker: StorageBroker) -> None:
