@@ -13,7 +13,7 @@ header that contradicts its records is corrected. Records whose framing only som
 The cost of a batch is unknown until it is decompressed. So the event loop calls `validate_batch` with `is_inline`, which
 raises SlowValidation before any step that may take more than a few milliseconds. A worker thread then calls it again. The
 thread decompresses the records as a stream (wire/records/slices.py), so memory limits only the size of each one.
-MAX_BATCH_BYTES and MAX_BATCH_RECORDS bound the time that a batch takes there, and its caller can cancel the validation.
+The time that a batch may take there grows with its compressed size (`_slices_of`), and its caller can cancel the validation.
 
 With pykbroker.validate.all.records=false, a compressed batch is decompressed only if it needs a summary, or if its header
 could do harm (`can_trust_compressed_header`).
@@ -73,6 +73,10 @@ MAX_RECORD_ERRORS = 1000  # invalid records listed in one response
 # allows at most 1 GB and a million records.
 MAX_BATCH_BYTES = 4 * 1024 * 1024 * 1024
 MAX_BATCH_RECORDS = 10_000_000
+# A small batch gets less. Gzip cannot exceed this ratio, and zstd needs 0.8 bytes for each record's own offset.
+MAX_COMPRESSION_RATIO = 1032
+MAX_RECORDS_PER_BYTE = 2
+SMALL_BATCH_MAX_RECORDS = 1_000_000
 SLOW_RECORD_COUNT = 10_000  # validating this many takes 4 ms, or 0.1 ms with the C extension
 SLOW_PYTHON_RECORD_COUNT = 1000  # for records that are renumbered, or listed in an error
 SLOW_MESSAGE_SET_BYTES = 16 * 1024
@@ -361,10 +365,16 @@ def _slices_of(
     """Return the records in a form that can be iterated repeatedly. `data` has them if they are decompressed already."""
     if data is not None:
         return (RecordSlice(bytes(data), header),)
-    if header.count > MAX_BATCH_RECORDS:
+
+    max_count = min(max(MAX_RECORDS_PER_BYTE * len(batch), SMALL_BATCH_MAX_RECORDS), MAX_BATCH_RECORDS)
+    if header.count > max_count:
         # Such a count is usually false, and Kafka returns this error for a false count.
-        _invalid(f"the batch claims more than {MAX_BATCH_RECORDS} records; send smaller batches")
-    max_bytes = limit if limit and limit < rules.decompression_limit else MAX_BATCH_BYTES
+        _invalid(f"the batch claims more than {max_count} records; send smaller batches")
+
+    if limit and limit < rules.decompression_limit:
+        max_bytes = limit
+    else:
+        max_bytes = min(rules.decompression_limit + MAX_COMPRESSION_RATIO * len(batch), MAX_BATCH_BYTES)
     return RecordSlices(batch, header, rules.max_record_bytes, max_bytes, check_cancelled)
 
 
@@ -427,8 +437,8 @@ def _summarize(slices: Iterable[RecordSlice], header: BatchHeader, rules: Valida
     except RecordTooLarge as error:
         _record_too_large(error.size, rules)
     except TooLarge as error:
-        if error.limit == MAX_BATCH_BYTES:
-            _too_large_to_validate(f"{MAX_BATCH_BYTES} bytes")
+        if error.limit == MAX_BATCH_BYTES or error.limit > rules.decompression_limit:
+            _too_large_to_validate(f"{error.limit} bytes")
         raise DecompressionLimitError(ErrorCode.INVALID_RECORD, error.limit) from None
     except InvalidRecord as error:
         _invalid(str(error))

@@ -216,12 +216,12 @@ def test_large_decompressions_run_one_at_a_time_and_do_not_delay_small_ones() ->
 def test_batch_with_too_many_records_is_not_decompressed(broker: StorageBroker) -> None:
     broker.set_topics(topic("t", config=VALIDATED))
     valid = batch(b"a", codec=Codec.ZSTD)
-    count = validate.MAX_BATCH_RECORDS + 1
+    count = validate.SMALL_BATCH_MAX_RECORDS + 1
     header = read_header(valid)._replace(count=count, last_offset_delta=count - 1)
     body = valid[HEADER_SIZE:]
     row = produce(broker, bytes(pack_header(header, [body])) + body)
     assert row.error_code == ErrorCode.INVALID_RECORD
-    assert "10000000 records" in row.error_message
+    assert "1000000 records" in row.error_message
 
 
 @pytest.mark.parametrize("codec", [Codec.GZIP, Codec.SNAPPY, Codec.LZ4, Codec.ZSTD])
@@ -232,6 +232,20 @@ def test_decompressed_size_of_a_whole_batch_is_limited(broker: StorageBroker, mo
     row = produce(broker, batch(*[bytes(MIB)] * 13, codec=codec))
     assert row.error_code == ErrorCode.MESSAGE_TOO_LARGE
     assert "send smaller batches" in row.error_message
+
+
+def test_small_batch_may_not_decompress_to_much_more_than_one_large_record(broker: StorageBroker) -> None:
+    broker.set_topics(topic("t", config=VALIDATED))
+    assert produce(broker, batch(*[bytes(MIB)] * 100, codec=Codec.ZSTD)).error_code == 0
+    row = produce(broker, batch(*[bytes(MIB)] * 120, codec=Codec.ZSTD))
+    assert row.error_code == ErrorCode.MESSAGE_TOO_LARGE
+    assert produce(broker, batch(*[bytes(MIB)] * 120, codec=Codec.GZIP)).error_code == 0
+
+
+def test_best_compression_of_consecutive_records_stays_within_the_limit_per_byte(broker, monkeypatch) -> None:
+    monkeypatch.setattr(validate, "SMALL_BATCH_MAX_RECORDS", 1000)
+    broker.set_topics(topic("t", config=VALIDATED))
+    assert produce(broker, batch(*[b""] * 200_000, codec=Codec.ZSTD)).error_code == 0
 
 
 def legacy_wrapper(count: int) -> bytes:
