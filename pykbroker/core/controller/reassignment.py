@@ -8,7 +8,8 @@ A cancellation deletes the added replicas, and a change those that the new targe
 some committed records: the original replicas can have lost power, and look trusted until their sessions expire. Even an
 added replica outside the ISR can have flushed what the others have lost. So such a request needs a *witness*: a trusted
 ISR member that remains, and has responded to the controller since the request arrived. One is enough, so a single
-hanging replica prevents nothing. A partition with only one candidate needs none, because that one has flushed its records.
+hanging replica prevents nothing. A partition with only one candidate needs none, because that one flushes at once. While
+it is registered, it has to confirm that flush (`replica_to_flush`).
 
 Example: t-0 moves from the brokers 1 and 2 to 3 and 4, and 3 is in sync. Then 1 and 2 lose power. Neither responds, so a
 cancellation fails, and broker 3 takes over with all records.
@@ -204,16 +205,17 @@ def maybe_complete_reassignment(
 def replica_to_flush(
     old: PartitionImage, new: PartitionImage, incarnations: Incarnations, responsive: Collection[int]
 ) -> int | None:
-    """Return the responsive ISR member that must flush before `new` is written, preferably its leader.
+    """Return the ISR member that must flush before `new` is written, preferably a responsive one, and then the leader.
 
-    Return None if no replica is removed, or if the change needs no witness. The other rules of this module make sure that
-    every other change has such a member.
+    Return None if no replica is removed, or no trusted member remains. Only a change without a witness allows the latter.
     """
     if set(old.replicas).issubset(new.replicas):
         return None
-    members = trusted_replicas(old, incarnations).intersection(responsive)
+    trusted = trusted_replicas(old, incarnations)
     return max(
-        (each for each in new.isr if each in members), key=lambda each: each == new.leader, default=None
+        (each for each in new.isr if each in trusted),
+        key=lambda each: (each in responsive, each == new.leader),
+        default=None,
     )
 
 

@@ -525,10 +525,11 @@ class Partition:
         """Return whether `wait_high_watermark` would return now, or raise its error."""
         if not self.is_leader or self.log.truncations != truncations:
             return self._was_committed(offset, truncations)
-        if self.is_under_min_isr:  # The high watermark cannot advance until more replicas are in sync.
-            raise ApiError(ErrorCode.NOT_ENOUGH_REPLICAS_AFTER_APPEND)
-        if self.high_watermark >= offset:
+        # Below `min.insync.replicas`, the high watermark advances only in an emulated release without the cap.
+        if self.high_watermark >= offset and (self.options.caps_min_isr or not self.is_under_min_isr):
             return True
+        if self.is_under_min_isr:
+            raise ApiError(ErrorCode.NOT_ENOUGH_REPLICAS_AFTER_APPEND)
         self._check_flush_error(offset)
         return False
 

@@ -19,8 +19,9 @@ So the leader first *yields*. For an election or a reassignment, the controller 
 3. It stops yielding in a later leader epoch, or MAX_YIELD_MS after the last announcement. The controller sends no request
    for that, so a controller that dies leaves no leader behind that yields forever.
 
-Where a commit takes longer than a hold, steady writes would prevent the change. So after MAX_AWAIT_MS, the leader gives way
-despite awaited writes. Consumers, coordinators and `acks=0` are never held.
+Where a commit takes longer than a hold, steady writes would prevent the change. So from MAX_AWAIT_MS after a leader epoch's
+first announcement, the leader gives way at the end of a hold despite awaited writes. Consumers, coordinators and `acks=0`
+are never held.
 
 A follower that the change waits for, and that has fetched nothing for MAX_STALL_MS, is *stalled*. It may stay in the ISR for
 `replica.lag.time.max.ms`, and writes must not wait that long. So the leader stops yielding, and reports the change as not
@@ -78,14 +79,17 @@ class Yielding:
         leader_epoch: The leader epoch that is about to end, or -1.
     """
 
-    __slots__ = ("_first_ms", "_hold_end_ms", "_latest_ms", "acknowledged_end", "awaited_end", "leader_epoch")
+    __slots__ = ("_first", "_hold_end_ms", "_latest_ms", "acknowledged_end", "awaited_end", "leader_epoch")
 
     def __init__(self) -> None:
         self.acknowledged_end = 0
         self.awaited_end = 0
         self.leader_epoch = NO_EPOCH
-        self._first_ms = NEVER  # the first and the latest announcement
-        self._latest_ms = NEVER
+        self._first = (
+            NO_EPOCH,
+            NEVER,
+        )  # the last epoch that was announced, and the time of its first announcement
+        self._latest_ms = NEVER  # of the latest announcement
         self._hold_end_ms = NEVER
 
     def begin_leading(self, log_end_offset: int) -> None:
@@ -101,8 +105,9 @@ class Yielding:
 
     def announce(self, leader_epoch: int, now_ms: int) -> None:
         """Begin or continue to yield, because `leader_epoch` is about to end."""
-        if not self.is_active(now_ms):
-            self._first_ms = now_ms
+        first_epoch, _ = self._first
+        if leader_epoch > first_epoch:
+            self._first = (leader_epoch, now_ms)
         self.leader_epoch = max(self.leader_epoch, leader_epoch)
         self._latest_ms = now_ms
         if now_ms >= self._hold_end_ms + RELEASE_MS:
@@ -118,8 +123,9 @@ class Yielding:
         return now_ms - self._latest_ms < MAX_YIELD_MS
 
     def is_overdue(self, now_ms: int) -> bool:
-        """Return whether the change no longer waits for awaited writes."""
-        return now_ms - self._first_ms >= MAX_AWAIT_MS
+        """Return whether the change waits for awaited writes only until the end of a hold."""
+        _, first_ms = self._first
+        return now_ms - first_ms >= MAX_AWAIT_MS
 
     def hold_left_ms(self, now_ms: int) -> int:
         """Return how much longer writes are held, or 0."""
@@ -184,8 +190,9 @@ def _is_safe(partition: Partition, successor: int) -> bool:
     now_ms = partition.clock.monotonic_ms()
     if not yielding.is_active(now_ms) or count_missing_on(partition, successor):
         return False
-    is_settled = not count_awaited(partition) and yielding.hold_left_ms(now_ms) >= CHANGE_MS
-    return is_settled or yielding.is_overdue(now_ms)
+    if yielding.hold_left_ms(now_ms) < CHANGE_MS:
+        return yielding.is_overdue(now_ms)
+    return not count_awaited(partition)
 
 
 def _waits_for_stalled_follower(partition: Partition, successor: int) -> bool:

@@ -40,7 +40,6 @@ Kafka counterpart: KafkaServer.controlledShutdown.
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterable, Sequence
-from contextlib import suppress
 
 import trio
 
@@ -48,6 +47,7 @@ from pykbroker.base.partition_ids import TopicPartition
 from pykbroker.base.program_log import get_logger
 from pykbroker.core.replication.in_sync_replicas import FollowerState
 from pykbroker.errors import ApiError
+from pykbroker.log.state.epochs import NO_EPOCH
 from pykbroker.server.cluster.metadata_cache import MetadataCache
 from pykbroker.server.controller.batches import change_in_batches, needs_batches
 from pykbroker.server.partitions.partition import Partition
@@ -101,6 +101,7 @@ class Handover:
         self._metadata = metadata
         self._request = request
         self._is_store_connected = is_store_connected
+        self._commit_timeout_s = COMMIT_TIMEOUT_S
 
     async def run(self) -> None:
         """Hand all partitions over, or raise the ApiError or OSError of the last attempt."""
@@ -120,7 +121,7 @@ class Handover:
 
     async def release_all(self) -> None:
         """Take all partitions up to the state *released*, including those that this broker gets from now on."""
-        await _yield_leaders(list(self._replicas))
+        await self._yield_leaders(list(self._replicas))
         self._replicas.suspend_all()
         await self._release(list(self._replicas))
         self._fetchers.stop()
@@ -137,7 +138,7 @@ class Handover:
         if not partitions:
             return True
 
-        has_committed = await _yield_leaders(partitions)
+        has_committed = await self._yield_leaders(partitions)
         self._replicas.suspend(partitions)
         if not await self._release(partitions) or not has_committed:
             return False
@@ -151,6 +152,27 @@ class Handover:
                 return not remaining and not any(map(_is_only_isr_member, partitions))
         except (ApiError, OSError) as error:
             logger.info("Cannot hand over %d partitions; handing over all: %s", len(partitions), error)
+        return False
+
+    async def _yield_leaders(self, partitions: Sequence[Partition]) -> bool:
+        """Make the leaders that can be replaced yield, and return whether they commit their awaited writes in time."""
+        leaders = [each for each in partitions if each.is_leader and not _is_only_isr_member(each)]
+        for partition in leaders:
+            partition.yielding.stop()  # The hold of an earlier announcement may be almost over.
+
+        with trio.move_on_after(self._commit_timeout_s):
+            while True:
+                # A new leader epoch ends the yielding, as when another broker stops too.
+                for partition in leaders:
+                    if partition.is_leader and partition.yielding.leader_epoch == NO_EPOCH:
+                        partition.yielding.announce(partition.leader_epoch, partition.clock.monotonic_ms())
+                if not any(map(count_awaited, leaders)):
+                    return True
+                await trio.sleep(POLL_INTERVAL_S)
+
+        self._commit_timeout_s = (
+            EXCHANGE_TIMEOUT_S  # The other partitions probably wait for the same broker or disk.
+        )
         return False
 
     async def _release(self, partitions: Sequence[Partition]) -> bool:
@@ -217,21 +239,6 @@ class Handover:
         with trio.move_on_after(RECONNECT_TIMEOUT_S):
             while not self._is_store_connected():  # noqa: ASYNC110 - the store has no event to wait for
                 await trio.sleep(POLL_INTERVAL_S)
-
-
-async def _yield_leaders(partitions: Sequence[Partition]) -> bool:
-    """Make the leaders that can be replaced yield, and return whether they have committed their awaited writes in time."""
-    leaders = [each for each in partitions if each.is_leader and not _is_only_isr_member(each)]
-    for partition in leaders:
-        partition.yielding.announce(partition.leader_epoch, partition.clock.monotonic_ms())
-
-    # A follower that makes no progress may be down, but this broker's own flush is worth the whole wait.
-    with trio.move_on_after(COMMIT_TIMEOUT_S):
-        for partition in filter(count_awaited, leaders):
-            with suppress(OSError):  # The writes have failed with that error.
-                await partition.wait_flushed(partition.yielding.awaited_end)
-        return not await wait_until_replicated(leaders, count_awaited, COMMIT_TIMEOUT_S)
-    return False
 
 
 def reject_held_writes(partitions: Iterable[Partition]) -> None:

@@ -13,10 +13,12 @@ from pykbroker.log.flushing.flush import FlushJob
 from pykbroker.log.journal.ring import Round
 from pykbroker.server.partitions import flush_watchdog, journal_writer, log_flusher
 from pykbroker.testing.simulated.threads import InlineThreads
-from tests.support.world.admin import create_topic_on
+from tests.support.world.admin import create_topic_on, elect_leader
 from tests.support.world.client import batch_of
 from tests.support.world.cluster import UNLIMITED_RETENTION
 from tests.support.world.decorators import on_cluster
+from tests.support.world.reassignment import reassign, state
+from tests.support.world.slow_flushes import slow_down_flushes
 from tests.support.world.voters import on_voting_cluster
 
 SETTINGS = UNLIMITED_RETENTION | {"auto.leader.rebalance.enable": "false"}
@@ -255,3 +257,30 @@ async def test_cluster_returns_after_all_its_disks_have_hung(cluster, disks, min
         disks.release()
     await cluster.wait_until_in_sync("t")
     assert await cluster.consume("t") == [b"one", b"two"]
+
+
+@on_cluster(SETTINGS, brokers=4, delay_s=0.001, within_s=900)
+async def test_cancellation_keeps_the_only_flushed_copy_on_a_hanging_disk(cluster, disks, monkeypatch):
+    """The replica on that disk is no candidate any more, and the only candidate has not flushed yet."""
+    original, added, unreachable = cluster.others(cluster.controller)
+    await create_topic_on(cluster, "t", original)
+    for each in (original, added):
+        cluster.block_link(unreachable, each)
+    assert await reassign(cluster, (added, unreachable)) is None
+    await cluster.wait_until(lambda: added in state(cluster).isr)
+    assert await elect_leader(cluster, "t", False) == 0
+    await cluster.produce("t", b"a", b"b")
+
+    slow_down_flushes(monkeypatch, original, 4)
+    disks.hold(cluster, added)
+    await append(cluster, added, "t")
+    await cluster.wait_until(lambda: state(cluster).leader == original)
+    assert await reassign(cluster, None) is None
+
+    cluster.kill(original)
+    cluster.host(original).crash()
+    disks.release()
+    cluster.heal()
+    await cluster.start(original)
+    await cluster.produce("t", b"c")
+    assert (await cluster.consume("t"))[:2] == [b"a", b"b"]

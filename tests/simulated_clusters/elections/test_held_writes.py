@@ -8,7 +8,7 @@ import trio
 
 from pykbroker.log.batches.validate import SLOW_RECORD_COUNT
 from pykbroker.server.partitions.yielding import HOLD_MS, MAX_AWAIT_MS, MAX_STALL_MS, RELEASE_MS
-from tests.support.world.admin import create_topic_on
+from tests.support.world.admin import TOPIC, alter_config, create_topic_on
 from tests.support.world.client import batch_of, topic_data
 from tests.support.world.cluster import UNLIMITED_RETENTION
 from tests.support.world.decorators import on_cluster
@@ -268,3 +268,57 @@ async def test_reassignment_completes_although_each_commit_outlasts_a_hold(clust
     await trio.sleep(3)
     acknowledged = [b"%d" % number for number in range(len(rows) - 1)]
     assert (await cluster.consume("t"))[: len(acknowledged)] == acknowledged
+
+
+@on_cluster(SETTINGS, delay_s=0.001, within_s=400)
+async def test_later_election_succeeds_although_each_commit_outlasts_a_hold(cluster, monkeypatch):
+    leader, _ = await with_other_preferred_leader(cluster)
+    slow_down_flushes(monkeypatch, leader, HOLD_S + 1)
+    async with writing(cluster, leader, acks=-1, interval_s=0.2):
+        assert (await state_machine(cluster).elect([KEY]))[KEY] is not None
+        await trio.sleep(MAX_AWAIT_MS / 1000)
+        assert await state_machine(cluster).elect([KEY]) == {KEY: None}
+
+
+@pytest.mark.parametrize("circumstance", ["follower pauses", "a hold has just ended", "new leader epoch"])
+@on_cluster(SETTINGS, brokers=4, delay=slow_replication)
+async def test_shutdown_duplicates_nothing(cluster, circumstance):
+    leader, preferred, third = await with_other_preferred_leader(cluster)
+    async with writing(cluster, leader, acks=-1) as rows, trio.open_nursery() as nursery:
+        if circumstance == "a hold has just ended":
+            announce_change(cluster.brokers[leader].replicas.partition(*KEY))
+            await trio.sleep(HOLD_S + 0.1)
+            await cluster.stop(leader)
+        else:
+            cluster.pause(third)
+            await trio.sleep(0.1)
+            nursery.start_soon(cluster.stop, leader)
+            await trio.sleep(0.2)
+            if circumstance == "new leader epoch":
+                nursery.start_soon(cluster.reassign, "t", preferred, third, leader)
+            await trio.sleep(0.8)
+            cluster.resume(third)
+
+    await assert_log_has_only_acknowledged(cluster, rows)
+
+
+@on_cluster(SETTINGS, brokers=4, delay_s=0.001)
+async def test_committed_write_is_acknowledged_after_the_isr_has_become_too_small(cluster):
+    leader, follower, hung = cluster.others(cluster.controller)
+    await create_topic_on(cluster, "t", leader, follower)
+    assert not await alter_config(cluster, leader, TOPIC, "t", "min.insync.replicas", "2")
+    await create_topic_on(cluster, "slow", leader, hung)
+    await cluster.produce("slow", b"first")
+    partition = cluster.brokers[leader].replicas.partition(*KEY)
+    cluster.pause(hung)
+
+    async with await cluster.connect(leader) as client:
+        data = [topic_data("slow", batch_of(b"v")), topic_data("t", plain_batch(b"committed"))]
+        await client.send("Produce", 10, acks=-1, timeout_ms=60_000, topic_data=data)
+        await cluster.wait_until(lambda: partition.high_watermark == 1)
+        await cluster.stop(follower)
+        await cluster.wait_until(lambda: partition.is_under_min_isr)
+        cluster.resume(hung)
+
+        response = await client.receive("Produce", 10)
+    assert [topic.partition_responses[0].error_code for topic in response.responses] == [0, 0]

@@ -167,13 +167,14 @@ async def test_added_replica_outside_the_isr_stays_if_it_may_have_the_only_copy(
 
 
 @on_cluster(SETTINGS, delay_s=0.001)
-async def test_only_candidate_need_not_respond(cluster):
+async def test_only_candidate_need_not_respond_after_its_session_has_ended(cluster):
     source, target = cluster.others(cluster.controller)
     await create_topic_on(cluster, "t", source)
     cluster.block_link(source, target)
     assert await reassign(cluster, (target,)) is None
 
     cluster.isolate(source)
+    await cluster.wait_until(lambda: state(cluster).leader == NO_LEADER)
     assert await reassign(cluster, None) is None
 
     assert state(cluster).replicas == (source,)
