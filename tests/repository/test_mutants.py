@@ -13,6 +13,7 @@ from tests.programs.conformance.mutants.bugs import BUGS, CLUSTER_ONLY
 from tests.programs.conformance.mutants.run import CLUSTER_CASES
 from tests.programs.mutants import Bug, DoesNotApply, Edit, patched, write_mutated_copy
 from tests.programs.simulation.mutants import BUGS as SIMULATION_BUGS
+from tests.programs.simulation.mutants.power_cuts import BUGS as POWER_CUT_BUGS
 from tests.programs.simulation.quorum.mutants import MUTANTS as QUORUM_BUGS
 from tests.support.paths import ROOT
 
@@ -29,7 +30,9 @@ def definition_of(bug: Bug) -> str:
     )
 
 
-@pytest.mark.parametrize("bug", [*BUGS, *SIMULATION_BUGS, *QUORUM_BUGS], ids=lambda bug: bug.name)
+@pytest.mark.parametrize(
+    "bug", [*BUGS, *SIMULATION_BUGS, *POWER_CUT_BUGS, *QUORUM_BUGS], ids=lambda bug: bug.name
+)
 def test_mutant_applies_and_compiles(bug: Bug) -> None:
     try:
         texts = patched(bug)

@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 import random
+from collections.abc import Iterator
+from contextlib import contextmanager
 from itertools import permutations
 
 import trio
 
 MIN_DELAY_S = 0.0001
+FAST_DELAY_S = 0.05
 LOSSES = (0.0, 0.0, 0.003, 0.01)  # Each run draws one probability of packet loss.
 RETRANSMISSIONS_S = (0.2, 0.2, 0.6, 1.4, 3.0)  # TCP doubles its retransmission timeout.
 HOSTS = ("b0", "b1", "b2", "zk")
@@ -70,6 +73,18 @@ class Latencies:
     def slow_disk(self, host: str, max_s: float) -> None:
         """Let the host's disk jobs take up to `max_s`, until `reset`."""
         self._slow_disks[host] = max_s
+
+    @contextmanager
+    def fast(self) -> Iterator[None]:
+        """Make the network a local one without packet loss, on which no broker's wait for another times out."""
+        usual = self._lost, self._max_delay_s, self._slow_network
+        self._lost = 0.0
+        self._max_delay_s = min(self._max_delay_s, FAST_DELAY_S)
+        self._slow_network = {}
+        try:
+            yield
+        finally:
+            self._lost, self._max_delay_s, self._slow_network = usual
 
     def reset(self) -> None:
         """End the effects of `slow` and `slow_disk`."""

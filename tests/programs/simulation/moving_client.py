@@ -8,6 +8,8 @@ faults, and again when the cluster is calm. The checks:
    slowly that the controller replaces it anyway, and logs that.
 3. The calm moves never make the single replica reject acks=all for lack of in-sync replicas.
 4. Every calm move ends.
+5. On a fast network, moves and a controlled shutdown store no write that fails, even with several requests in flight. A
+   producer without idempotence would repeat that write, and so duplicate it.
 """
 
 from __future__ import annotations
@@ -15,9 +17,10 @@ from __future__ import annotations
 import logging
 import math
 import random
-from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
+from contextlib import asynccontextmanager, contextmanager
 from itertools import count
+from typing import Any
 
 import trio
 
@@ -26,10 +29,10 @@ from pykbroker.server.controller import planned_changes
 from tests.programs.simulation.commit_check import log_incarnations
 from tests.programs.simulation.retrying_client import PAUSE_S, RetryingClient
 from tests.programs.simulation.run_context import BROKERS, MOVING_TOPIC, InvariantViolation, RunContext
+from tests.support.world.client import topic_data
 from wire.errors import ErrorCode
 from wire.messages.alter_partition_reassignments import ReassignablePartition, ReassignableTopic
 from wire.messages.elect_leaders import TopicPartitions
-from wire.messages.produce import PartitionProduceData, TopicProduceData
 from wire.records.record import Record, build_batch
 
 SINGLE, REPLICATED = PARTITIONS = range(2)
@@ -38,6 +41,8 @@ SETTINGS = {"segment.bytes": str(1 << 20)}
 CALM_MOVES = 4
 END_S = 180.0
 WRITE_PAUSE_S = 0.005
+IN_FLIGHT = 4
+SETTLE_S = 10.0
 TOO_FEW_REPLICAS = ErrorCode.NOT_ENOUGH_REPLICAS, ErrorCode.NOT_ENOUGH_REPLICAS_AFTER_APPEND
 
 
@@ -46,6 +51,7 @@ class Writer(RetryingClient):
 
     Attributes:
         acknowledged: The time of each acknowledgement, by offset and value.
+        failed: The values that got an error or no response.
         errors: The error codes of the responses.
     """
 
@@ -54,31 +60,37 @@ class Writer(RetryingClient):
         self.index = index
         self.acks = acks
         self.acknowledged: dict[tuple[int, bytes], float] = {}
+        self.failed: set[bytes] = set()
         self.errors: set[int] = set()
         self._numbers = count()
 
-    async def write(self) -> bool:
-        """Write one record, and return whether it was acknowledged."""
+    async def write(self, in_flight: int = 1) -> bool:
+        """Send this many requests with one record each, and return whether all were acknowledged."""
         leader = await self.leader(MOVING_TOPIC, self.index)
         if leader is None:
             return False
-        value = b"%d with acks=%d" % (next(self._numbers), self.acks)
+        values = [b"%d with acks=%d" % (next(self._numbers), self.acks) for _ in range(in_flight)]
+        responses = await self.request_all(leader, "Produce", 9, [self._request(each) for each in values])
+
+        failed = set(values)
+        for value, response in zip(values, responses, strict=False):
+            row = response.responses[0].partition_responses[0]
+            if row.error_code:
+                self.errors.add(row.error_code)
+                self.forget_leader()
+            else:
+                self.acknowledged[row.base_offset, value] = trio.current_time()
+                failed.remove(value)
+        self.failed |= failed
+        return not failed
+
+    def _request(self, value: bytes) -> dict[str, Any]:
         batch = build_batch([Record(0, self._cluster.record_time_ms(), None, value, ())])
-        data = [
-            TopicProduceData(
-                name=MOVING_TOPIC, partition_data=[PartitionProduceData(index=self.index, records=batch)]
-            )
-        ]
-        response = await self.request(leader, "Produce", 9, acks=self.acks, timeout_ms=3_000, topic_data=data)
-        if response is None:
-            return False
-        row = response.responses[0].partition_responses[0]
-        if row.error_code:
-            self.errors.add(row.error_code)
-            self.forget_leader()
-            return False
-        self.acknowledged[row.base_offset, value] = trio.current_time()
-        return True
+        return {
+            "acks": self.acks,
+            "timeout_ms": 3_000,
+            "topic_data": [topic_data(MOVING_TOPIC, batch, self.index)],
+        }
 
     async def write_slowly(self) -> None:
         while True:
@@ -89,6 +101,11 @@ class Writer(RetryingClient):
         while True:
             await self.write()
             await trio.sleep(WRITE_PAUSE_S if self.acks == 1 else 10 * WRITE_PAUSE_S)
+
+    async def write_pipelined(self) -> None:
+        while True:
+            is_acknowledged = await self.write(IN_FLIGHT)
+            await trio.sleep(WRITE_PAUSE_S if is_acknowledged and self.acks == -1 else 10 * WRITE_PAUSE_S)
 
     async def disconnect(self) -> None:
         """Close the connections, on which the response to a cancelled request may still arrive."""
@@ -112,6 +129,18 @@ class Writer(RetryingClient):
         if missing:
             raise InvariantViolation(f"{MOVING_TOPIC}-{self.index}: a move has lost {sorted(missing)}")
 
+    async def check_failed_not_stored(self, start: int, end: int) -> None:
+        """Check that no failed write is between these offsets, which must be committed."""
+        offset = start
+        while offset < end:
+            found = await self.read(MOVING_TOPIC, self.index, offset)
+            if stored := [record for record in found if record[1] in self.failed]:
+                raise InvariantViolation(
+                    f"{MOVING_TOPIC}-{self.index}: a planned change has failed the stored writes {stored}, so their"
+                    " retries would be duplicates"
+                )
+            offset = found[-1][0] + 1 if found else offset
+
 
 class MovingClient(RetryingClient):
     def __init__(self, context: RunContext) -> None:
@@ -134,15 +163,19 @@ class MovingClient(RetryingClient):
             await writer.disconnect()
 
     async def finish(self) -> None:
-        with trio.move_on_after(END_S * (CALM_MOVES + 2)):
+        with trio.move_on_after(END_S * (CALM_MOVES + 4)):
             await self._recover_partitions_without_logs()
             await self._move(self._draw_targets())
             for writer in self._writers:
                 await writer.wait_until_writable()
             calm_since_s = trio.current_time()
             with silent_leader_times() as silent_s:
-                await self._move_while_writing()
+                async with self._writing(Writer.write_fast):
+                    for _ in range(CALM_MOVES):
+                        await self._move(self._draw_targets())
             await self._check(calm_since_s, max([calm_since_s, *silent_s]))
+            with self._context.latencies.fast():
+                await self._check_no_duplicates()
             return
         raise InvariantViolation(f"{MOVING_TOPIC} did not become writable and readable again")
 
@@ -154,15 +187,50 @@ class MovingClient(RetryingClient):
             await self._request_controller("ElectLeaders", 2, election_type=1, topic_partitions=rows)
             await trio.sleep(PAUSE_S)
 
-    async def _move_while_writing(self) -> None:
+    @asynccontextmanager
+    async def _writing(self, write: Callable[[Writer], Awaitable[None]]) -> AsyncIterator[None]:
         async with trio.open_nursery() as nursery:
             for writer in self._writers:
-                nursery.start_soon(writer.write_fast)
-            for _ in range(CALM_MOVES):
-                await self._move(self._draw_targets())
+                nursery.start_soon(write, writer)
+            yield
             nursery.cancel_scope.cancel()
         for writer in self._writers:
             await writer.disconnect()
+
+    async def _check_no_duplicates(self) -> None:
+        # Connections lose responses until the run is quiet, and slow messages may still be under way.
+        await trio.sleep(SETTLE_S)
+        await self._cluster.wait_until(lambda: self._pace.is_quiet)
+        since_s = trio.current_time()
+        starts = await self._committed_ends()
+        for writer in self._writers:
+            writer.failed.clear()
+
+        async with self._writing(Writer.write_pipelined):
+            await self._move(self._draw_targets())
+            # With two replicas, a shutdown would leave fewer than min.insync.replicas, which fails the appended writes.
+            targets = self._rng.sample(BROKERS, 1), self._rng.sample(BROKERS, len(BROKERS))
+            await self._move(targets)
+            stopped = self._rng.choice((targets[REPLICATED][0], self._rng.choice(BROKERS)))
+            self._log(f"--- restarting broker {stopped}")
+            await self._cluster.stop(stopped)
+            await self._cluster.start(stopped)
+            await self._move(targets)
+
+        ends = await self._committed_ends()
+        for writer in self._writers:
+            await writer.check_failed_not_stored(starts[writer.index], ends[writer.index])
+            await writer.check_stored(since_s)
+
+    async def _committed_ends(self) -> dict[int, int]:
+        """Commit a record in each partition, and return the offsets after them."""
+        ends = {}
+        for writer in self._writers:
+            if writer.acks == -1:
+                await writer.wait_until_writable()
+                offset, _ = next(reversed(writer.acknowledged))
+                ends[writer.index] = offset + 1
+        return ends
 
     async def _check(self, calm_since_s: float, responsive_since_s: float) -> None:
         context = self._context

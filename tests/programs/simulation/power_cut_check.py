@@ -5,7 +5,10 @@ together. Whenever a partition commits, or gets another leader, other replicas o
 replica's disk (crash_images.py), and checks that:
 
 1. One of the current replicas has the last committed record, and with it all earlier ones.
-2. The controller's comparison of the recovered logs is a clean election, and its winner has that record.
+2. The controller's comparison of the recovered logs is a clean election, and its winner has that record. Without the
+   reports of the replicas that have it, the election is not clean.
+3. If a dead or released replica stops being a candidate, and is not the only such replica, a candidate has that record.
+   Otherwise an obsolete log could win (core/controller/eligible_leaders.py), although few runs create one.
 """
 
 from __future__ import annotations
@@ -17,7 +20,7 @@ from dataclasses import dataclass
 
 from pykbroker.assembly.broker import Broker
 from pykbroker.core.cluster import znodes
-from pykbroker.core.cluster.image import PartitionImage
+from pykbroker.core.cluster.image import NO_LEADER, PartitionImage
 from pykbroker.core.controller import log_choice
 from pykbroker.log.log import Log
 from pykbroker.log.state.epochs import NO_EPOCH, UNDEFINED
@@ -31,6 +34,7 @@ from tests.support.log.log_directories import open_deferred
 from tests.support.world.cluster import Cluster
 
 EMPTY_LOG_END = log_choice.log_end(NO_EPOCH, 0, 0)
+NEEDS_FLUSHED_CANDIDATE = "several replicas are no candidates"
 
 
 @dataclass
@@ -106,9 +110,14 @@ class PowerCutCheck:
         after = watch.state = stored_state(self._cluster, watch.replica)
         if before is None or after is None:
             return []
+        dropped = {*before.candidates}.intersection(after.replicas).difference(after.candidates)
+        is_release = before.leader_epoch == after.leader_epoch
+        has_died = before.leader != NO_LEADER and dropped.isdisjoint(self._cluster.alive)
+        are_several_outside = len(after.replicas) - len(after.candidates) > 1
         differences = {
+            NEEDS_FLUSHED_CANDIDATE: bool(dropped) and (is_release or has_died) and are_several_outside,
             "removal of a replica": not {*before.replicas} <= {*after.replicas},
-            "removal of a candidate": not {*before.candidates} <= {*after.candidates},
+            "removal of a candidate": bool(dropped),
             "election": before.leader != after.leader,
         }
         return [event for event, differs in differences.items() if differs]
@@ -135,12 +144,19 @@ class PowerCutCheck:
         ends = {each: end_of(logs[each]) if each in logs else EMPTY_LOG_END for each in state.replicas}
         holders = [each for each, log in logs.items() if not lacks(log, committed)]
         choice = compare_logs(state, logs, ends)
+        early_choice = log_choice.choose_log(
+            state, {each: ends[each] for each in ends if each not in holders}
+        )
         if not holders:
             problem = "no replica has it"
         elif not choice.is_clean:
             problem = "no clean election is possible"
         elif choice.leader not in holders:
             problem = f"broker {choice.leader} is elected without it"
+        elif early_choice is not None and early_choice.is_clean:
+            problem = f"the election does not wait for the brokers {holders}, which have it"
+        elif event == NEEDS_FLUSHED_CANDIDATE and {*holders}.isdisjoint(state.candidates):
+            problem = "no candidate has it"
         else:
             return
         raise InvariantViolation(

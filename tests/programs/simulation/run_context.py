@@ -11,6 +11,7 @@ from typing import Protocol
 import trio
 
 from pykbroker.core.cluster.image import EMPTY_MAP
+from tests.programs.simulation.latencies import Latencies
 from tests.support.world.cluster import Cluster
 
 TOPIC = "t"  # Every run writes to this topic.
@@ -64,6 +65,7 @@ class RunContext:
     cluster: Cluster
     seed: int
     log: Callable[[str], None]
+    latencies: Latencies
     replication_factor: int = len(BROKERS)
     pace: Pace = field(default_factory=Pace)
     has_destroyed_data: bool = False

@@ -232,7 +232,7 @@ class Simulation:
         cluster.restart_on_failure = True
         cluster.monitor.on_change = self._check_one_leader_per_epoch
         cluster.monitor.checks += CommitCheck(cluster), FlushCheck(cluster), MarkerCheck()
-        context = RunContext(cluster, self._plan.seed, self.log)
+        context = RunContext(cluster, self._plan.seed, self.log, self._latencies)
         cluster.monitor.checks += (
             LogDurabilityCheck(cluster, self._plan.seed, self._plan.check_rate, context.deleted_upto),
             PowerCutCheck(context, self._plan.check_rate),

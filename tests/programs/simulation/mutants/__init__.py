@@ -1,7 +1,7 @@
 """The mutants for `python -m tests.programs.simulation --mutants`: plausible bugs that the simulation should detect.
 
 Each module covers one part of the broker. A mutant is applied to a copy of the source, so the product contains
-no hooks for it.
+no hooks for it. The mutants in power_cuts.py are for the histories of that name.
 """
 
 from __future__ import annotations

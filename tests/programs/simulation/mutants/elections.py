@@ -18,6 +18,42 @@ BUGS = (
         ),
     ),
     Bug(
+        "yielding-leader-appends",
+        (),
+        "A leader holds no writes during a planned change, so the change fails some that are stored.",
+        (
+            Edit(
+                "pykbroker/api/producing/holding.py",
+                "return partition.yielding.hold_left_ms(partition.clock.monotonic_ms()) > 0",
+                "return False",
+            ),
+        ),
+    ),
+    Bug(
+        "gives-way-before-commit",
+        (),
+        "A leader gives way while producers still wait for the commit of their appended writes.",
+        (
+            Edit(
+                "pykbroker/server/partitions/yielding.py",
+                "return max(partition.yielding.awaited_end - partition.high_watermark, 0)",
+                "return 0",
+            ),
+        ),
+    ),
+    Bug(
+        "stops-without-yielding",
+        (),
+        "A controlled shutdown fails the writes that its leaders have appended.",
+        (
+            Edit(
+                "pykbroker/server/replication/handover.py",
+                "leaders = [each for each in partitions if each.is_leader and not _is_only_isr_member(each)]",
+                "leaders = []",
+            ),
+        ),
+    ),
+    Bug(
         "elects-replica-with-lost-log",
         (),
         "Any ISR member can be elected, even if its log incarnation has changed.",

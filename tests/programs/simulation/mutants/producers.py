@@ -6,6 +6,18 @@ from tests.programs.mutants import Bug, Edit
 
 BUGS = (
     Bug(
+        "acknowledges-whole-pipeline",
+        (),
+        "When a connection's oldest Produce request is committed, the later ones are acknowledged too.",
+        (
+            Edit(
+                "pykbroker/api/produce_pipeline.py",
+                "            response = operation.response_if_settled()\n",
+                "            operation.appender.pending.clear()\n            response = operation.response_if_settled()\n",
+            ),
+        ),
+    ),
+    Bug(
         "restores-only-last-batch",
         (),
         "After a clean shutdown, only the latest of a producer's last five batches is known.",

@@ -112,7 +112,9 @@ class History:
 
     async def run_clients(self):
         cluster = self.cluster
-        context = self.context = RunContext(cluster, self.seed, self.log, self.layout.replication_factor)
+        context = self.context = RunContext(
+            cluster, self.seed, self.log, self.latencies, self.layout.replication_factor
+        )
         # These checks cannot read a single broker's embedded metadata store.
         if self.check_rate and self.layout.broker_count > 1:
             cluster.monitor.checks += CommitCheck(cluster), PowerCutCheck(context, self.check_rate)
@@ -214,4 +216,4 @@ def outcome(seed, timeline=None, layout=None, settings=None, check_rate=CHECK_RA
             count = history.run()
     except Exception as error:
         return Outcome(seed, summary, reason(error))
-    return Outcome(seed, f"{summary}; {count} records")
+    return Outcome(seed, f"{summary}; {count} records, run {history.latencies.fingerprint}")
