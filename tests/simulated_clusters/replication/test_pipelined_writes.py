@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 from contextlib import suppress
+from functools import partial
+from operator import attrgetter
 
 import pytest
 import trio
@@ -15,7 +17,9 @@ from tests.support.world.admin import create_topic_on
 from tests.support.world.client import batch_of, topic_data
 from tests.support.world.cluster import NO_CRASH_DETECTION, UNLIMITED_RETENTION
 from tests.support.world.decorators import on_cluster
+from tests.support.world.transactional import TRANSACTION, ClusterClient
 from wire.errors import ErrorCode
+from wire.records.batch import TRANSACTIONAL_BIT
 from wire.records.record import Record, build_batch
 
 LEADER, FOLLOWER, OTHER = 1, 2, 0
@@ -52,10 +56,11 @@ async def receive_offsets(client, count):
     return [row.base_offset for row in await receive(client, count)]
 
 
-def idempotent_batches(cluster, count):
+def idempotent_batches(cluster, count, **fields):
     now_ms = cluster.record_time_ms()
+    fields = {"producer_id": 7, "producer_epoch": 0, **fields}
     return [
-        build_batch([Record(0, now_ms, None, value)], producer_id=7, producer_epoch=0, base_sequence=sequence)
+        build_batch([Record(0, now_ms, None, value)], base_sequence=sequence, **fields)
         for sequence, value in enumerate(values(count))
     ]
 
@@ -210,6 +215,36 @@ async def test_hung_follower_does_not_stop_the_pipelining_for_other_partitions(c
     await send(client, map(batch_of, values(20)), "healthy")
     assert await receive_errors(client, 20) == [0] * 20
     assert trio.current_time() - began < 10 * LINK_DELAY_S
+
+
+@on_cluster(SETTINGS, delay_s=LINK_DELAY_S)
+async def test_transactional_requests_are_pipelined_after_the_verified_one(cluster):
+    client, partition = await prepare(cluster, LEADER, FOLLOWER)
+    retrying = ClusterClient(cluster)
+    request_coordinator = partial(
+        retrying.request_with_retries,
+        partial(retrying.coordinator, "x", TRANSACTION),
+        attrgetter("error_code"),
+        transactional_id="x",
+    )
+    init = await request_coordinator("InitProducerId", 5, transaction_timeout_ms=60_000)
+    producer = {"producer_id": init.producer_id, "producer_epoch": init.producer_epoch}
+    first, *others = idempotent_batches(cluster, 5, attributes=TRANSACTIONAL_BIT, **producer)
+    fields = {"transactional_id": "x", "acks": -1, "timeout_ms": 60_000}
+    await client.request("Produce", 12, topic_data=[topic_data("t", first)], **fields)
+
+    cluster.pause(FOLLOWER)
+    for batch in others:
+        await client.send("Produce", 12, topic_data=[topic_data("t", batch)], **fields)
+    await trio.sleep(1)
+    assert (partition.high_watermark, partition.log_end_offset) == (2, 6)
+    cluster.resume(FOLLOWER)
+    responses = [await client.receive("Produce", 12) for _ in others]
+    assert [each.responses[0].partition_responses[0].base_offset for each in responses] == [2, 3, 4, 5]
+
+    await request_coordinator("EndTxn", 5, committed=True, **producer)
+    await cluster.wait_until(lambda: partition.last_stable_offset == 7)
+    assert await retrying.read_committed("t", from_offset=1) == [*enumerate(values(5), 1)]
 
 
 @on_cluster(SETTINGS)
