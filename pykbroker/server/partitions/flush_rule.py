@@ -11,6 +11,7 @@ invariant is that **every committed record is on the disk of one of the partitio
 
 A new leader with followers does not flush what earlier leaders have committed, until it has a record to commit. Those
 leaders have it on their disks. After a failover, the flushes of a thousand idle partitions would delay the busy ones.
+upkeep/follower_tails.py keeps that first flush short.
 
 An explicit `flush.messages` replaces this rule. It requires a flush on every replica when that many records are unflushed.
 

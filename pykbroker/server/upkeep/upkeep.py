@@ -1,8 +1,8 @@
 """The background tasks that maintain the logs. Kafka counterpart: the scheduled tasks of LogManager.
 
-There is one task each for time-based flushes, checkpoints, producer expiration, the removal of deleted logs, config
-updates, log directory moves, offline logs, missing log directories, new damage markers, full disks, retention
-(retention.py) and compaction (log_cleaner.py). Slow work runs in worker threads.
+There is one task each for time-based flushes, the tails of followers, checkpoints, producer expiration, the removal of
+deleted logs, config updates, log directory moves, offline logs, missing log directories, new damage markers, full disks,
+retention (retention.py) and compaction (log_cleaner.py). Slow work runs in worker threads.
 """
 
 from __future__ import annotations
@@ -22,6 +22,7 @@ from pykbroker.log.directories.log_manager import LogManager
 from pykbroker.server.partitions.partition import Partition
 from pykbroker.server.partitions.replica_manager import ReplicaManager
 from pykbroker.server.upkeep.file_deleter import FileDeleter
+from pykbroker.server.upkeep.follower_tails import FollowerTails
 from pykbroker.server.upkeep.full_disks import FullDisks
 from pykbroker.server.upkeep.log_moves import LogMoves
 from pykbroker.server.upkeep.missing_log_dirs import MissingLogDirs
@@ -77,6 +78,7 @@ class Upkeep:
             nursery.start_soon(self._write_high_watermarks)
             nursery.start_soon(self._expire_producers)
             nursery.start_soon(self._flush_by_time)
+            nursery.start_soon(FollowerTails(self._replicas).run)
             nursery.start_soon(self._purge_deleted)
             nursery.start_soon(self._update_settings)
             nursery.start_soon(self.moves.run)

@@ -1,10 +1,11 @@
-"""By default, every leader flushes before it commits, and its followers do not flush."""
+"""By default, every leader flushes before it commits, and no fetch waits for a follower's flush."""
 
 import pytest
 import trio
 
 from pykbroker.config.topic_settings import NEVER
 from pykbroker.server.partitions.flush_rule import NO_FLUSH, choose_flush_rule
+from pykbroker.server.upkeep import follower_tails
 from tests.support.world.admin import TOPIC, alter_config, create_topic_on
 from tests.support.world.client import batch_of
 from tests.support.world.cluster import UNLIMITED_RETENTION
@@ -108,6 +109,30 @@ async def test_explicit_flush_messages_replaces_the_rule(cluster, flush_messages
     await cluster.produce("t", b"a")
 
     assert flushed_offsets(cluster, 0, 1, 2) == [0, 0, 0]
+
+
+@pytest.mark.parametrize(("flush_messages", "expected"), [(None, 3), (NEVER, 0)])
+@on_cluster(SETTINGS, delay_s=0.001)
+async def test_follower_flushes_a_long_tail_while_it_keeps_fetching(
+    cluster, monkeypatch, flush_messages, expected
+):
+    await create_topic_on(cluster, "t", 0, 1)
+    if flush_messages is not None:
+        assert not await alter_config(cluster, 0, TOPIC, "t", "flush.messages", str(flush_messages))
+    slow_down_flushes(monkeypatch, 1, seconds=5)
+    await cluster.produce("t", b"short")
+    await trio.sleep(10)
+    assert flushed_offsets(cluster, 1) == [0]
+
+    monkeypatch.setattr(follower_tails, "MIN_TAIL_BYTES", 1000)
+    for _ in range(2):
+        await cluster.produce("t", bytes(500))
+    await trio.sleep(follower_tails.INTERVAL_S + 1)
+    with trio.fail_after(1):
+        await cluster.produce("t", b"during the flush")
+
+    await trio.sleep(15)
+    assert flushed_offsets(cluster, 1) == [expected]
 
 
 def test_broker_with_its_data_in_memory_skips_the_rule():
