@@ -725,7 +725,8 @@ class Partition:
             self.log.invalidate_reads()
             for waiter in tuple(read_all):
                 waiter.appended(byte_count)
-            self.recheck_high_watermark()
+            if not needs_flush:  # Otherwise the end of the flush does this.
+                self.recheck_high_watermark()
             return
 
         if needs_flush:
