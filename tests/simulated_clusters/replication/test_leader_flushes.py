@@ -68,8 +68,9 @@ async def test_new_leader_flushes_inherited_records_only_with_its_first_commit(c
     assert flushed_offsets(cluster, second, third) == [2, 0]
 
 
-@on_cluster(SETTINGS, delay_s=0.001)
+@on_cluster(SETTINGS | {"replica.lag.time.max.ms": "1000"}, delay_s=0.001)
 async def test_eligible_replica_is_released_only_after_the_flush_of_its_records(cluster, monkeypatch):
+    """The short lag time makes the leader examine its ISR during the flush."""
     first, second = cluster.others(cluster.controller)
     await create_topic_on(cluster, "t", first, second)
     slow_down_flushes(monkeypatch, second)

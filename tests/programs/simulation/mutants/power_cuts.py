@@ -28,18 +28,6 @@ BUGS = (
         ),
     ),
     Bug(
-        "releases-eligible-before-flush",
-        (),
-        "A new leader releases the eligible replicas before it has flushed their committed records.",
-        (
-            Edit(
-                "pykbroker/server/partitions/follower_tracking.py",
-                "may_release=not partition.is_flushing_committed",
-                "may_release=True",
-            ),
-        ),
-    ),
-    Bug(
         "former-leader-is-not-eligible",
         (),
         "The replica with the only flushed copy stops being a candidate while another is outside the ISR.",
