@@ -7,6 +7,7 @@ from itertools import permutations
 import trio
 
 from pykbroker.log.checkpoints import CLEANED_UPTO, HIGH_WATERMARKS, RECOVERY_POINTS
+from pykbroker.log.flushing.journal_link import MARKER_PREFIX
 from pykbroker.log.state.epochs import EPOCH_FILE
 from pykbroker.server.partitions.failed_log_dirs import PROBE_BYTES
 from pykbroker.testing.simulated.disk import MemoryDisk
@@ -81,6 +82,12 @@ class FileFaultInjector(DataLossInjector):
             start += self._rng.randrange(MAGIC_OFFSET)
             data[start:] = self._rng.choice((b"\xff", b"\0")) * (len(data) - start)
             self._replace_file(disk, path, bytes(data))
+            # A replay of the journal would restore the end, and leave damage in the middle, which damage/ covers.
+            directory = path.rpartition("/")[0]
+            for name, _ in disk.listdir(directory):
+                if name.startswith(MARKER_PREFIX):
+                    disk.unlink(f"{directory}/{name}")
+            disk.sync_directory(directory)
         await self._start(victim)
 
     @staticmethod
