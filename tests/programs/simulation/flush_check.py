@@ -13,6 +13,7 @@ from pykbroker.server.partitions.partition import Partition
 from pykbroker.testing.simulated.disk import MemoryDisk
 from tests.programs.simulation.run_context import InvariantViolation
 from tests.support.world.cluster import Cluster
+from zk import txnlog
 from zk.database import Database
 from zk.storage import files_by_zxid
 
@@ -48,7 +49,12 @@ def check_znodes(znodes: Database) -> None:
     logs = files_by_zxid(names, "log.")
     ends = [*(zxid - 1 for zxid, _ in logs[1:]), znodes.tree.zxid]
     for end, (_, name) in zip(ends, logs, strict=True):
-        if known < end <= durable and not disk.is_synced(f"{directory}/{name}"):
+        path = f"{directory}/{name}"
+        if not known < end <= durable or disk.is_synced(path):
+            continue
+        # A new epoch raises the tree's zxid without a transaction, so the snapshot may cover the whole file.
+        records, _ = txnlog.scan(path, disk.read(path))
+        if any(zxid > known for zxid, _, _ in records):
             raise InvariantViolation(
                 f"the metadata is reported as durable up to zxid {durable:x}, but {name} is not synced"
             )
