@@ -26,6 +26,7 @@ from zk.errors import SessionExpired, StorageError, ZkError
 
 logger = get_logger(__name__)
 
+LINGER_S = 0.25  # for the last responses to reach distant clients
 LAST_FLUSHES_TIMEOUT_S = 5.0
 LAST_FLUSHES_POLL_S = 1 / 128  # This is exact in binary, so it adds no rounding error to a virtual clock.
 
@@ -193,6 +194,10 @@ class Broker(BrokerComponents):
                 await trio.sleep(LAST_FLUSHES_POLL_S)
                 self.ports.stop_reading()  # The listeners still accept connections.
             await trio.sleep(LAST_FLUSHES_POLL_S)  # Other tasks send the responses after the last flush.
+
+        # Closing a socket with unread input resets the connection, which can discard the responses that are under way.
+        if self.ports.has_unread_input and not self.world.is_temporary:
+            await trio.sleep(LINGER_S)
 
     async def _close(self) -> None:
         self.ports.close()

@@ -254,6 +254,11 @@ class Connection:
         return self._pipeline.byte_count > 0
 
     @property
+    def has_unread_input(self) -> bool:
+        """Whether the transport may have input that has not been read, apart from an EOF."""
+        return self._receiver.is_readable and not self.ended
+
+    @property
     def owes_responses(self) -> bool:
         """Whether earlier responses have yet to be sent. Fault injection writes to the transport itself, after those."""
         return self._responses.size > 0 or self.is_pipelining

@@ -105,6 +105,13 @@ class Ports:
             connection.is_pipelining for listener in self.listeners for connection in listener.connections
         )
 
+    @property
+    def has_unread_input(self) -> bool:
+        """Whether a peer may have sent something that its connection has not read."""
+        return any(
+            connection.has_unread_input for listener in self.listeners for connection in listener.connections
+        )
+
     def stop_reading(self) -> None:
         """Start no further request on the open connections."""
         for listener in self.listeners:

@@ -277,3 +277,29 @@ async def test_stopping_leader_acknowledges_every_record_that_it_has_committed(c
             rows += await receive(client, 1)
     acknowledged = [row.base_offset for row in rows if not row.error_code]
     assert acknowledged == [*range(1, partition.high_watermark)]
+
+
+@on_cluster(SETTINGS, delay_s=LINK_DELAY_S)
+async def test_responses_of_a_stopping_only_replica_arrive_although_further_requests_are_unread(cluster):
+    client, partition = await prepare(cluster, LEADER)
+    rows = []
+
+    async def keep_sending():
+        with suppress(trio.BrokenResourceError):
+            while True:
+                await send(client, [batch_of(b"v")])
+                await trio.sleep(0.001)
+
+    async def keep_receiving():
+        with suppress(trio.BrokenResourceError):
+            while True:
+                rows.extend(await receive(client, 1))
+                await trio.sleep(0.0011)  # The client reads a little later than the responses arrive.
+
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(keep_sending)
+        nursery.start_soon(keep_receiving)
+        await trio.sleep(0.3)
+        await cluster.stop(LEADER)
+
+    assert [row.base_offset for row in rows] == [*range(1, partition.log_end_offset)]
