@@ -83,7 +83,7 @@ $(VENV)/bin/python:
 	@$(PYTHON) -m venv $(VENV)
 
 # An edit to the source of the C extension disables the extension. Installing again rebuilds it.
-INSTALL_INPUTS := pyproject.toml hatch_build.py $(addprefix wire/records/,parsing.py parsing.pxd key_offsets.py key_offsets.pxd)
+INSTALL_INPUTS := pyproject.toml hatch_build.py $(addprefix wire/records/,parsing.py parsing.pxd key_offsets.py key_offsets.pxd checksums.py checksums.pxd)
 # `PYKBROKER_PLAIN=1 make ...` applies to that run, and must not leave the environment without the extension.
 PIP_INSTALL = PYKBROKER_PLAIN= $(BIN)/pip install --quiet --disable-pip-version-check
 

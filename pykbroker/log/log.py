@@ -92,6 +92,7 @@ from pykbroker.log.segments.timestamp_search import (
     max_timestamp_record,
 )
 from pykbroker.log.state.producers import BatchMetadata
+from pykbroker.log.state.trusted_offsets import TrustedOffsets
 from wire.errors import ErrorCode
 from wire.records.batch import NO_TIMESTAMP, PREFIX, PREFIX_SIZE, BatchHeader
 
@@ -151,6 +152,8 @@ class Log:
         self.version = 0
         # Each is removed and called at the next change.
         self.watchers: dict[Callable[[Log], None], None] = {}
+
+        self.trusted = TrustedOffsets()  # what consumers get without verification
 
         # Truncation, deletion and compaction
         self.truncated_bytes = loaded.truncated_bytes  # by recovery, when the log was opened

@@ -1,8 +1,8 @@
 """Kafka's record formats: v2 record batches, v0 and v1 message sets, and the compression codecs.
 
-Two modules are also built as a C extension (pykbroker/base/installation/compiling.py), which is in a subdirectory whose name
-contains the checksum of its source, and only the directory of the current source is searched. So after an edit or an
-upgrade, a stale extension is never imported, and both run as plain Python. PYKBROKER_PLAIN=1 ignores the extension.
+Three modules are also built as a C extension (pykbroker/base/installation/compiling.py), which is in a subdirectory whose
+name contains the checksum of its source, and only the directory of the current source is searched. So after an edit or an
+upgrade, a stale extension is never imported, and they run as plain Python. PYKBROKER_PLAIN=1 ignores the extension.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ import os
 from contextlib import suppress
 from zlib import crc32
 
-EXTENSION_MODULES = ("key_offsets", "parsing")
+EXTENSION_MODULES = ("checksums", "key_offsets", "parsing")
 EXTENSION_SOURCES = tuple(name + suffix for name in EXTENSION_MODULES for suffix in (".py", ".pxd"))
 
 

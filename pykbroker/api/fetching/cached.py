@@ -221,9 +221,11 @@ class CachedFetch(WaitingFetch[ResponseBody]):
             if partition.log.loads_for_read(requested.fetch_offset, min(limit, self.max_bytes)):
                 raise NeedsHandler
             read = read_partition(self.fetch, partition, requested, limit, 0)
+            if read.check is not None and type(read.records) is bytes:
+                read = read._replace(records=partition.finish_check(read.check))
         except PARTITION_ERRORS:
             raise NeedsHandler from None
-        records, high_watermark, _, _, diverging, _ = read
+        records, high_watermark, _, _, diverging, _, _ = read
         size = len(records)
         is_serving = partition.is_leader or partition.role is Role.FOLLOWER
         is_settled = is_serving and high_watermark >= partition.epoch_start_offset

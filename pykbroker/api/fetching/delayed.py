@@ -61,6 +61,7 @@ async def read_and_respond(fetch: Fetch) -> FetchResponse | DelayedFetch:
     rounds_left = LOAD_ROUNDS
     while fetch_pass.cold:
         fetch_pass.responses.clear()  # They would keep memory and files during the wait.
+        fetch_pass.unchecked.clear()
         is_loaded = await ctx.run_in_task(ctx.broker.replicas.options.cold_data.load, fetch_pass.cold)
         rounds_left -= 1
         fetch_pass = FetchPass(fetch, skips_cold=is_loaded and rounds_left > 0)

@@ -53,7 +53,12 @@ async def read_message_set(
             READ_UNCOMMITTED,
             limit > 0 if is_hard_limit else min_one,
             max_in_memory=MAX_CONVERTED_BYTES,
+            defers_check=True,
         )
+        if result.check is not None:
+            while result.check.step():
+                await ctx.yield_if_due()
+            result = result._replace(records=partition.finish_check(result.check), check=None)
         if not result.records:
             return result
         try:

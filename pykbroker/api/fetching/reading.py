@@ -30,6 +30,7 @@ from pykbroker.api.stranded_clients import is_cut_off
 from pykbroker.core.fetch_sessions import PartitionResponses, SessionPartition
 from pykbroker.errors import ApiError
 from pykbroker.log.segments.cold_data import IndexLoad
+from pykbroker.log.verification.read_check import STEP_BYTES, ReadCheck
 from pykbroker.server.partitions.cold_reads import ColdRead, cold_reads
 from pykbroker.server.partitions.partition import Partition
 from pykbroker.server.partitions.partition_reads import PartitionRead, available_bytes
@@ -71,6 +72,7 @@ class FetchPass(Findings):
         idle_count, activations: Those of the session's `IdlePartitions` when the pass began.
         skips_cold: A partition is not read if that would wait for the disk.
         cold: What must be loaded for those partitions. If there is any, the pass is incomplete and must be repeated.
+        unchecked: The positions in `responses` whose records `check_records` must verify before they are sent.
     """
 
     def __init__(self, fetch: Fetch, skips_cold: bool = False) -> None:
@@ -79,6 +81,7 @@ class FetchPass(Findings):
         self.skips_cold = skips_cold and not self._converts
         self.cold: list[ColdRead] = []
         self.responses: PartitionResponses = []
+        self.unchecked: list[tuple[int, Partition, ReadCheck]] = []
         self.watched: list[tuple[Partition, int]] = []
         self.cut_off: list[int] = []
         self.byte_count = 0
@@ -115,6 +118,32 @@ class FetchPass(Findings):
             if start:
                 await ctx.yield_if_due()
             self.read_partitions(partitions[start : start + PARTITIONS_PER_STEP])
+
+    @eager
+    async def check_records(self) -> None:
+        """Verify the records in steps. A row then ends before a damaged batch, or has an error if that is its first."""
+        ctx = self.fetch.ctx
+        bytes_since_yield = 0
+        for position, partition, check in self.unchecked:
+            if bytes_since_yield >= STEP_BYTES:
+                bytes_since_yield = 0
+                await ctx.yield_if_due()
+            while check.step():
+                await ctx.yield_if_due()
+
+            requested, row = self.responses[position]
+            size = len(row.records or b"")
+            bytes_since_yield += size
+            self.byte_count -= size
+            try:
+                records = partition.finish_check(check)
+            except PARTITION_ERRORS as error:
+                self.responses[position] = (requested, error_row(ctx, requested, error))
+                self.has_error = True
+            else:
+                row.records = records
+                self.byte_count += len(records)
+        self.unchecked.clear()
 
     def read_partitions(self, partitions: Sequence[SessionPartition]) -> None:
         fetch = self.fetch
@@ -230,6 +259,8 @@ class FetchPass(Findings):
     ) -> bool:
         """Add the row of a read. Return whether it has found nothing: no records, no divergence and no withheld batch."""
         row = row_of(requested.index, result, self.fetch.isolation)
+        if result.check is not None:
+            self.unchecked.append((len(self.responses), partition, result.check))
         self.responses.append((requested, row))
         self.watched.append((partition, partition.log.version))
         self.has_partitions = True

@@ -23,6 +23,8 @@ new_response = FetchResponse.cls
 @eager
 async def respond(fetch_pass: FetchPass) -> FetchResponse:
     ctx = fetch_pass.fetch.ctx
+    if fetch_pass.unchecked:
+        await fetch_pass.check_records()
     error, session_id, responses = finish_session(fetch_pass)
     if len(responses) > MAX_INLINE_PARTITIONS:
         return await ctx.run_in_thread(

@@ -60,7 +60,10 @@ def read_partition(
     limit: int,
     byte_count: int,
 ) -> PartitionRead:
-    """Read up to `limit` bytes of one partition, for a response that has `byte_count` bytes so far."""
+    """Read up to `limit` bytes of one partition, for a response that has `byte_count` bytes so far.
+
+    The caller must finish the result's `check`.
+    """
     ctx = fetch.ctx
     if ctx.version < FIRST_WITH_BATCHES:
         # message_sets.py adds the records.
@@ -71,10 +74,18 @@ def read_partition(
     # The first batch of a response is returned even if it is too large (KIP-74).
     min_one = not byte_count
     fetched_epoch = requested.last_fetched_epoch if requested.last_fetched_epoch >= 0 else NO_EPOCH
-    # A repair copies the log with this replica ID, and an empty batch has a producer's last sequence number.
-    keeps_empty = fetch.replica_id == DEBUGGING_REPLICA_ID
+    # A repair copies the log with this replica ID. It verifies the batches itself, and needs the empty ones, which have a
+    # producer's last sequence number.
+    as_stored = fetch.replica_id == DEBUGGING_REPLICA_ID
     result = partition.read(
-        requested.fetch_offset, limit, fetch.isolation, min_one, fetched_epoch, inline_bytes, keeps_empty
+        requested.fetch_offset,
+        limit,
+        fetch.isolation,
+        min_one,
+        fetched_epoch,
+        inline_bytes,
+        as_stored,
+        defers_check=True,
     )
     if isinstance(result.records, FileSlice):
         ctx.connection.allow_file_parts()

@@ -29,10 +29,11 @@ C_FLAGS = ("-O1", "-DNDEBUG")  # -O2 takes half as long again to compile and is 
 
 # Without the types of parsing.pxd, Cython would build an extension that works but is hardly faster than plain Python.
 SELF_TEST = """
-from wire.records import key_offsets, parsing
+from wire.records import checksums, key_offsets, parsing
 assert parsing.IS_COMPILED, "the extension was not imported"
 assert not hasattr(parsing, "_skip_headers"), "the types of parsing.pxd were not applied"
 assert not hasattr(key_offsets.KeyOffsets, "_find"), "the types of key_offsets.pxd were not applied"
+assert not hasattr(checksums, "_uint32"), "the types of checksums.pxd were not applied"
 assert parsing.validate_records(memoryview(bytes([12, 0, 6, 0, 1, 1, 0])), 1) == 3
 """
 

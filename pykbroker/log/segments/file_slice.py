@@ -38,16 +38,23 @@ class FileSlice:
     def __bytes__(self) -> bytes:
         return self.read(self._length)
 
-    def read(self, count: int) -> bytes:
-        """Return the first `count` bytes. Raise OSError if the file has become too short."""
-        data = self._file.pread(count, self._position)
+    def read(self, count: int, start: int = 0) -> bytes:
+        """Return `count` bytes from `start` on. Raise OSError if the file has become too short."""
+        position = self._position + start
+        data = self._file.pread(count, position)
         if len(data) < count:
             raise OSError(
                 errno.EIO,
-                f"read only {len(data)} of {count} bytes at position {self._position}",
+                f"read only {len(data)} of {count} bytes at position {position}",
                 self._handle.path,
             )
         return data
+
+    def before(self, count: int, next_offset: int) -> FileSlice:
+        """Return the slice of the first `count` bytes, whose batches end before `next_offset`."""
+        first = FileSlice(self._handle, self._position, count, next_offset)
+        first.report_failure = self.report_failure
+        return first
 
     def after(self, count: int) -> FileSlice:
         """Return the slice without its first `count` bytes."""

@@ -1,1 +1,1 @@
-"""The read-only verification of logs, for `pykbroker verify-logs` and the background scan."""
+"""The read-only verification of logs, for `pykbroker verify-logs`, the background scan and the reads of consumers."""

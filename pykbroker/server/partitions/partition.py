@@ -68,6 +68,7 @@ from pykbroker.log.batches.validate import AppendOrigin, ValidatedBatch, header_
 from pykbroker.log.log import Log, LogAppendInfo
 from pykbroker.log.segments.file_slice import FileSlice
 from pykbroker.log.state.epochs import NO_EPOCH, EpochEnd
+from pykbroker.log.verification.read_check import ReadCheck
 from pykbroker.server.partitions.batch_order import check_first_batch, check_rejected_batches
 from pykbroker.server.partitions.disk_faults import DiskFaults
 from pykbroker.server.partitions.flush_rule import NO_FLUSH, choose_flush_rule
@@ -78,6 +79,7 @@ from pykbroker.server.partitions.partition_reads import (
     READ_UNCOMMITTED,
     PartitionRead,
     aborted_in,
+    begin_check,
     diverging_epoch,
     skip_empty_batches,
 )
@@ -851,18 +853,20 @@ class Partition:
         min_one: bool = True,
         last_fetched_epoch: int = NO_EPOCH,
         max_in_memory: int | None = None,
-        keeps_empty: bool = False,
+        as_stored: bool = False,
+        defers_check: bool = False,
     ) -> PartitionRead:
         """Read complete batches from `offset`, as far as the isolation level allows. The caller checks the leadership.
 
         Args:
             min_one: Return the first batch even if it exceeds `max_bytes` (KIP-74).
             max_in_memory: Above this many bytes, return a `FileSlice` instead of the data.
-            keeps_empty: Skip no empty batches, whatever the isolation level.
+            as_stored: Neither verify the batches nor skip empty ones. READ_ALL implies this.
+            defers_check: Leave the verification to the caller, which can do it in steps (`PartitionRead.check`).
 
         Raises:
             ApiError: OFFSET_OUT_OF_RANGE, or NOT_LEADER_OR_FOLLOWER if the replica is damaged.
-            OSError: The read failed.
+            OSError: The read failed, or the first batch is damaged. A read ends before a later damaged batch.
         """
         log = self.log
         high_watermark = self.high_watermark
@@ -886,11 +890,18 @@ class Partition:
         if max_bytes <= 0 and not min_one:
             upto = offset  # Only check that the offset is in range.
 
+        check = None
         try:
             records = log.read_or_slice(offset, max_bytes, upto, min_one, max_in_memory)
-            # An empty batch is only a header, so the size rules out most reads.
-            if records and len(records) % HEADER_SIZE == 0 and isolation != READ_ALL and not keeps_empty:
-                records = skip_empty_batches(log, records, max_bytes, upto, min_one, max_in_memory)
+            if records and isolation != READ_ALL and not as_stored:
+                now_ms = self.clock.monotonic_ms()
+                read_offset = offset
+                # An empty batch is only a header, so the size rules out most reads.
+                if len(records) % HEADER_SIZE == 0:
+                    read_offset, records = skip_empty_batches(
+                        log, offset, records, max_bytes, upto, min_one, max_in_memory, now_ms
+                    )
+                check = begin_check(log, read_offset, records, now_ms)
             aborted = (
                 aborted_in(log, offset, upto, records) if isolation == READ_COMMITTED and records else ()
             )
@@ -902,4 +913,17 @@ class Partition:
 
         if isinstance(records, FileSlice):
             records.report_failure = partial(self.faults.record_read_failure, offset=offset)
-        return _new_tuple(PartitionRead, (records, high_watermark, stable, log_start, None, aborted))
+        if check is not None and not defers_check:
+            records = self.finish_check(check)
+            check = None
+        return _new_tuple(PartitionRead, (records, high_watermark, stable, log_start, None, aborted, check))
+
+    def finish_check(self, check: ReadCheck) -> bytes | FileSlice:
+        """Return the intact batches at the start of a read, and report any damage. The errors are those of `read`."""
+        records = check.finish(self.clock.monotonic_ms())
+        if check.error is not None:
+            self.faults.record_read_failure(check.error, check.error_offset)
+            if not records:
+                self.options.damaged.check_readable(self, check.error_offset)
+                raise check.error
+        return records

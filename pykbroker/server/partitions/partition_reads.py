@@ -13,6 +13,7 @@ from pykbroker.log.log import Log
 from pykbroker.log.segments.file_slice import FileSlice
 from pykbroker.log.segments.segment import CorruptSegmentError
 from pykbroker.log.state.epochs import NO_EPOCH, EpochEnd, diverges
+from pykbroker.log.verification.read_check import ReadCheck
 from wire.errors import ErrorCode
 from wire.records.batch import HEADER_SIZE, LOG_OVERHEAD, iterate_batches, read_header
 
@@ -36,6 +37,7 @@ class PartitionRead(NamedTuple):
         records: Complete batches as they are stored. It is empty at the end of the log and if the logs diverge.
         diverging: See `diverging_epoch`.
         aborted: For READ_COMMITTED, the producer ID and first offset of each aborted transaction among the records.
+        check: A verification that was deferred. The records may be sent only as `Partition.finish_check` returns them.
     """
 
     records: bytes | FileSlice
@@ -44,6 +46,7 @@ class PartitionRead(NamedTuple):
     log_start_offset: int
     diverging: EpochEnd | None = None
     aborted: Sequence[tuple[int, int]] = ()
+    check: ReadCheck | None = None
 
 
 def read_error_code(error: ApiError | OSError) -> ErrorCode:
@@ -107,10 +110,30 @@ def aborted_in(log: Log, offset: int, upto: int, records: bytes | FileSlice) -> 
     return [(producer_id, first_offset) for producer_id, first_offset in aborted if first_offset < upto]
 
 
+def begin_check(log: Log, offset: int, records: bytes | FileSlice, now_ms: int) -> ReadCheck | None:
+    """Return the verification of the `records` that were just read from `offset`, or None if they are trusted."""
+    if log.trusted.is_just_written(offset, log.log_end_offset, now_ms):
+        return None
+    if isinstance(records, FileSlice) and log.trusted.is_just_verified(
+        range(offset, records.next_offset), now_ms
+    ):
+        return None
+    return ReadCheck(log, offset, records)
+
+
 def skip_empty_batches(
-    log: Log, records: bytes | FileSlice, max_bytes: int, upto: int, min_one: bool, max_in_memory: int | None
-) -> bytes | FileSlice:
-    """If `records` holds only empty batches and more data follows, return that data. Otherwise return `records`.
+    log: Log,
+    offset: int,
+    records: bytes | FileSlice,
+    max_bytes: int,
+    upto: int,
+    min_one: bool,
+    max_in_memory: int | None,
+    now_ms: int,
+) -> tuple[int, bytes | FileSlice]:
+    """If `records` holds only intact, empty batches and more data follows, return the offset of that read and its data.
+
+    Otherwise return `offset` and `records`.
 
     Compaction leaves batches without records. KafkaJS and kafka-go take their next fetch offset from the records, so they
     would fetch the same empty batches forever.
@@ -119,11 +142,15 @@ def skip_empty_batches(
         next_offset = _offset_after_empty_batches(records)
         if next_offset is None or next_offset >= upto:
             break
+        check = begin_check(log, offset, records, now_ms)
+        if check is not None and check.finish(now_ms) is not records:
+            break  # A damaged offset would skip records.
         more = log.read_or_slice(next_offset, max_bytes, upto, min_one, max_in_memory)
         if not more:
             break
+        offset = next_offset
         records = more
-    return records
+    return offset, records
 
 
 def _offset_after_empty_batches(records: bytes | FileSlice) -> int | None:

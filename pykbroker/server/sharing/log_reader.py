@@ -79,7 +79,7 @@ def as_file_slice(partition: Partition, batches: bytes | FileSlice, offset: int)
     if isinstance(batches, FileSlice):
         return batches
     try:
-        stored = partition.read(offset, len(batches), max_in_memory=0, keeps_empty=True).records
+        stored = partition.read(offset, len(batches), max_in_memory=0, as_stored=True).records
     except (ApiError, OSError):
         return batches  # The member has acquired these records already.
     # A read returns fewer batches if it finds damage after them.

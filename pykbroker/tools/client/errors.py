@@ -104,6 +104,17 @@ def broker_error(code: int, message: str | None, subject: str, needs: str = "DES
     return failed
 
 
+def damaged_batch_error(subject: str) -> CommandError:
+    """Return the error for a Fetch that has failed with CORRUPT_MESSAGE. `subject` names the partition and the offset."""
+    failed = CommandError(
+        f"{subject}: the stored batch is damaged (CORRUPT_MESSAGE);"
+        " see 'If no replica is intact' in `pykbroker manual damaged-replicas`"
+    )
+    failed.is_final = True
+    failed.code = ErrorCode.CORRUPT_MESSAGE
+    return failed
+
+
 def error_of(code: int) -> ErrorCode:
     return ErrorCode(code)
 

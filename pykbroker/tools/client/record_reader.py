@@ -13,7 +13,14 @@ from typing import NamedTuple
 from pykbroker.base.machine import system
 from pykbroker.base.machine.clock import SystemClock
 from pykbroker.tools.client.cluster import RETRY_BACKOFF_S, Cluster
-from pykbroker.tools.client.errors import BrokerUnavailable, CommandError, NotFound, broker_error, error_of
+from pykbroker.tools.client.errors import (
+    BrokerUnavailable,
+    CommandError,
+    NotFound,
+    broker_error,
+    damaged_batch_error,
+    error_of,
+)
 from pykbroker.tools.client.topic_lookup import EARLIEST, current_metadata, list_offsets, require_topics
 from wire.errors import ErrorCode, WireError
 from wire.messages.fetch import FetchPartition, FetchRequest, FetchTopic, PartitionData
@@ -138,7 +145,9 @@ class RecordReader:
                 continue
             self._retry_deadline_ms = self._clock.monotonic_ms() + UNAVAILABLE_TIMEOUT_MS
             for row in response:
-                if row.error_code and error_of(row.error_code).retriable:
+                # Kafka lists CORRUPT_MESSAGE as retriable, but a broker returns it only if no intact replica can lead.
+                is_damaged = row.error_code == ErrorCode.CORRUPT_MESSAGE
+                if row.error_code and error_of(row.error_code).retriable and not is_damaged:
                     leaderless.append(row.partition_index)
                 else:
                     fetched.append(self._process_partition(row))
@@ -168,6 +177,8 @@ class RecordReader:
                 raise RecordsDeleted(self._topic, number, fetch_offset, end)
             self.positions[number] = first
             return FetchedBatches(number, first, b"", ())
+        if row.error_code == ErrorCode.CORRUPT_MESSAGE:
+            raise damaged_batch_error(f"{self._topic}-{number} at offset {fetch_offset}")
         if row.error_code:
             raise broker_error(
                 row.error_code, None, f"{self._topic}-{number} at offset {fetch_offset}", "READ"

@@ -29,7 +29,7 @@ from pykbroker.base.processes.standard_streams import has_reader
 from pykbroker.base.text.java_patterns import compile_pattern
 from pykbroker.tools.client import TopicPartition
 from pykbroker.tools.client.cluster import Cluster, attempts
-from pykbroker.tools.client.errors import CommandError, print_notice
+from pykbroker.tools.client.errors import CommandError, damaged_batch_error, print_notice
 from pykbroker.tools.client.group_requests import send_to_coordinator
 from pykbroker.tools.client.librdkafka import (
     CONSUMER_PROTOCOL_SINCE,
@@ -232,6 +232,8 @@ class Receiver:
             self.is_reading = True
         elif code == KafkaError.UNKNOWN_TOPIC_OR_PART:
             self._next_refresh_ms = 0
+        elif code == KafkaError.INVALID_MSG:  # librdkafka's name for CORRUPT_MESSAGE
+            raise damaged_batch_error(f"{message.topic()}-{message.partition()} at offset {message.offset()}")
         else:
             raise_unless_transient(error, f"topic {message.topic()}" if message.topic() else "reading")
         return False

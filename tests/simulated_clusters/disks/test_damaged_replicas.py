@@ -77,6 +77,17 @@ async def test_failed_read_is_retriable_and_its_marker_is_durable(cluster):
     assert cluster.host(node).disk.after_crash().exists("/data/log/t-0/pykbroker.damaged-4-7")
 
 
+@pytest.mark.parametrize("position", [5, 7, 70], ids=["raised offset", "changed offset", "value"])
+@on_three_brokers
+async def test_consumer_gets_the_right_values_from_another_replica(cluster, position):
+    node = await fill(cluster)
+    damage.flip_bit(*segment(cluster, node, 1), position, mask=4)
+    async with await cluster.connect(node) as client:
+        assert (await fetch(client, "t", 4)).error_code == ErrorCode.NOT_LEADER_OR_FOLLOWER
+    await assert_handed_over(cluster, node)
+    assert await read_all(cluster) == VALUES
+
+
 @on_three_brokers
 async def test_compaction_marks_a_flipped_bit(cluster):
     node = await fill(cluster)

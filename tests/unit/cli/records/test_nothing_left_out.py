@@ -11,6 +11,7 @@ import pytest
 from confluent_kafka import Producer
 
 from pykbroker.cli.records import consume
+from pykbroker.log.log import Log
 from pykbroker.server.partitions.partition import Partition
 from pykbroker.testing.simulated.disk import failure
 from pykbroker.tools.client import read_ends, topic_lookup
@@ -34,6 +35,19 @@ def open_transaction(broker, name, value):
 
 def values(lines):
     return [json.loads(line)["value"] for line in lines.splitlines()]
+
+
+@pytest.mark.slower
+@pytest.mark.parametrize("command", [("export", "orders", "--to", "-"), ("consume", "orders", "--stop-at-end")])
+def test_command_fails_at_a_damaged_batch(run, broker, monkeypatch, command):
+    broker.produce("orders", "first")
+    broker.produce("orders", "amount=1000")
+    read = Log.read_or_slice
+    monkeypatch.setattr(Log, "read_or_slice", lambda *args: bytes(read(*args)).replace(b"=1000", b"=9000"))
+    done = run(*command)
+    assert done.code == 1
+    assert "orders-0 at offset 1: the stored batch is damaged (CORRUPT_MESSAGE)" in done.err
+    assert "9000" not in done.out
 
 
 @pytest.mark.slower
