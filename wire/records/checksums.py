@@ -11,6 +11,16 @@ gap. If two batches overlap, the second is the damaged one if the first is confi
 
 Example: batches of 10 records were stored at 0, 10 and 20. If they read as 0, 74 and 20, only the first is intact. If they
 read as 0, 10 and 4, the first two are.
+
+For a small batch, calling the CRC library costs several times as much as the checksum. So a run of them is verified with one
+call, in a copy whose 21 bytes before each checksummed part are replaced:
+
+    the complement of the previous batch's stored checksum    clears the CRC register if that batch is intact
+    13 zeros                                                  keep it clear
+    _RESTART_CRC                                              gives it the value with which a checksum starts
+
+The result is then the stored checksum of the last batch. A damaged batch leaves a remainder in the register, which changes
+that result, and the batches are then verified one by one. In plain Python the replacing costs more than it saves.
 """
 
 from __future__ import annotations
@@ -25,6 +35,7 @@ from wire.records.batch import (
     MAGIC_V2,
     library_crc32c,
 )
+from wire.records.parsing import IS_COMPILED
 
 # These are copies, which Cython turns into C variables.
 _HEADER_SIZE = HEADER_SIZE
@@ -40,6 +51,10 @@ _CRC_OFFSET = 17
 _LAST_DELTA_OFFSET = 23
 _MAX_INT32 = 0x7FFF_FFFF
 _MAX_COPIED_BYTES = 2048  # Up to this size, a copy costs less than a memoryview.
+_UINT32_MASK = 0xFFFF_FFFF
+_RESTART_CRC = (
+    0x641F_6454  # These four bytes, in little-endian order, change the CRC-32C register from 0 to all ones.
+)
 
 
 def _uint32(data: bytes, at: int) -> int:
@@ -47,6 +62,22 @@ def _uint32(data: bytes, at: int) -> int:
     value = value << 8 | data[at + 1]
     value = value << 8 | data[at + 2]
     return value << 8 | data[at + 3]
+
+
+def _is_failed_marker(chunk: bytes, at: int) -> bool:
+    """Version 0.1.0 left a compressed transaction marker after a failed append, and reused its offset."""
+    attributes = chunk[at + _ATTRIBUTES_OFFSET + 1]
+    return attributes & _CONTROL_BIT != 0 and attributes & _CODEC_MASK != 0
+
+
+def _replace_prefix(copy: bytearray, at: int, previous_crc: int) -> None:
+    """Replace the bytes that the checksum of the batch at `at` does not cover."""
+    complement = previous_crc ^ _UINT32_MASK
+    for index in range(4):
+        copy[at + index] = complement >> 8 * index & 0xFF
+        copy[at + _CRC_OFFSET + index] = _RESTART_CRC >> 8 * index & 0xFF
+    for index in range(4, _CRC_OFFSET):
+        copy[at + index] = 0
 
 
 class BatchVerifier:
@@ -58,6 +89,7 @@ class BatchVerifier:
         intact_size: The bytes of the batches that have passed.
         next_offset: The offset after those batches, or `min_offset`.
         is_confirmed: No gap precedes the last of those batches.
+        joins_batches: Runs of small batches are verified with one call.
     """
 
     def __init__(self, size: int, min_offset: int, end_offset: int) -> None:
@@ -66,6 +98,7 @@ class BatchVerifier:
         self.intact_size = 0
         self.next_offset = min_offset
         self.is_confirmed = True
+        self.joins_batches = IS_COMPILED
         self._size = size
         self._end_offset = end_offset
         self._crc32c = library_crc32c()
@@ -86,8 +119,13 @@ class BatchVerifier:
         view = memoryview(chunk)
         chunk_start = self.position
         chunk_end = chunk_start + len(chunk)
+        may_join = self.joins_batches
         while self.position < chunk_end and not self.is_damaged:
             if self.position == self._batch_end:
+                if may_join and self.intact_size:  # A read of one batch needs no copy.
+                    may_join = False
+                    self._skip_intact_run(chunk, self.position - chunk_start)
+                    continue
                 if self.position + _HEADER_SIZE > chunk_end:
                     self.is_damaged = self.position + _HEADER_SIZE > self._size
                     return
@@ -113,6 +151,38 @@ class BatchVerifier:
             self.intact_size = self._previous_size
             self.next_offset = self._previous_offset
 
+    def _skip_intact_run(self, chunk: bytes, start: int) -> None:
+        """Advance over the small batches from `start` on that follow each other without a gap, if all are intact."""
+        copy = None
+        at = start
+        next_offset = self.next_offset
+        crc = 0
+        while at + _HEADER_SIZE <= len(chunk):
+            size = _LOG_OVERHEAD + _uint32(chunk, at + _LENGTH_OFFSET)
+            last_delta = _uint32(chunk, at + _LAST_DELTA_OFFSET)
+            is_small = _HEADER_SIZE <= size <= _MAX_COPIED_BYTES and at + size <= len(chunk)
+            is_next = (
+                _uint32(chunk, at) == next_offset >> 32
+                and _uint32(chunk, at + 4) == next_offset & _UINT32_MASK
+            )
+            is_in_range = last_delta <= _MAX_INT32 and last_delta < self._end_offset - next_offset
+            is_ordinary = chunk[at + _MAGIC_OFFSET] == _MAGIC_V2 and not _is_failed_marker(chunk, at)
+            if not (is_small and is_next and is_in_range and is_ordinary):
+                break
+            if copy is None:
+                copy = bytearray(chunk)
+            _replace_prefix(copy, at, crc)
+            crc = _uint32(chunk, at + _CRC_OFFSET)
+            next_offset += last_delta + 1
+            at += size
+
+        if copy is not None and self._crc32c(memoryview(copy)[start:at], 0) == crc:
+            self.position += at - start
+            self._batch_end = self.position
+            self.intact_size = self.position
+            self.next_offset = next_offset
+            self.is_confirmed = True
+
     def _begin_batch(self, chunk: bytes, at: int) -> bool:
         """Read a header, and advance to the bytes that its checksum covers. Return False if it is invalid."""
         size = _LOG_OVERHEAD + _uint32(chunk, at + _LENGTH_OFFSET)
@@ -123,10 +193,7 @@ class BatchVerifier:
         if offset_high > _MAX_INT32 or last_delta > _MAX_INT32:
             return False
 
-        # Version 0.1.0 left a compressed transaction marker after a failed append, and reused its offset.
-        attributes = chunk[at + _ATTRIBUTES_OFFSET + 1]
-        is_failed_marker = attributes & _CONTROL_BIT != 0 and attributes & _CODEC_MASK != 0
-        self._record_span = 0 if is_failed_marker else last_delta + 1
+        self._record_span = 0 if _is_failed_marker(chunk, at) else last_delta + 1
         self._base_offset = offset_high << 32 | _uint32(chunk, at + 4)
         self._stored_crc = _uint32(chunk, at + _CRC_OFFSET)
         self._crc = 0

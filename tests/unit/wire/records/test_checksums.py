@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+from itertools import product
 from pathlib import Path
 from runpy import run_path
+from unittest.mock import Mock
 
 import pytest
 
@@ -26,8 +28,9 @@ def at(*offsets):
 def verify(data, end_offset=100, chunk_bytes=1 << 20):
     """Return whether `data` is damaged, and the size and next offset of its intact batches."""
     results = set()
-    for implementation in BatchVerifier, PlainVerifier:
+    for implementation, joins_batches in product((BatchVerifier, PlainVerifier), (False, True)):
         verifier = implementation(len(data), 0, end_offset)
+        verifier.joins_batches = joins_batches
         while verifier.position < len(data) and not verifier.is_damaged:
             verifier.feed(data[verifier.position : verifier.position + chunk_bytes])
         results.add((verifier.is_damaged, verifier.intact_size, verifier.next_offset))
@@ -55,6 +58,22 @@ CASES = {
 @pytest.mark.parametrize(("data", "expected"), CASES.values(), ids=CASES)
 def test_verifier_stops_before_the_damage(data, expected, chunk_bytes):
     assert verify(data, chunk_bytes=chunk_bytes) == expected
+
+
+def test_run_of_small_batches_takes_one_call():
+    data = at(*range(0, 90, 3))
+    verifier = PlainVerifier(len(data), 0, 100)
+    verifier.joins_batches = True
+    verifier._crc32c = Mock(wraps=verifier._crc32c)
+    verifier.feed(data)
+    assert (verifier.intact_size, verifier._crc32c.call_count) == (len(data), 2)
+
+
+def test_equal_damage_in_two_batches_does_not_cancel_out():
+    data = bytearray(at(0, 3, 6, 9))
+    data[2 * SIZE - 1] ^= 1
+    data[3 * SIZE - 1] ^= 1
+    assert verify(bytes(data)) == (True, SIZE, 3)
 
 
 def test_every_changed_bit_outside_the_leader_epoch_is_found():
