@@ -36,12 +36,16 @@ from pykbroker.log.compaction.transactions import CleanedTransactions
 from pykbroker.log.segments import segment_swap
 from pykbroker.log.segments.batch_scan import scan_batches
 from pykbroker.log.segments.file_pool import FilePool
-from pykbroker.log.segments.index import OFFSET_ENTRY_SIZE, TIME_ENTRY_SIZE, AbortedTransaction
+from pykbroker.log.segments.index import (
+    OFFSET_ENTRY_SIZE,
+    TIME_ENTRY_SIZE,
+    TXN_INDEX_SUFFIX,
+    AbortedTransaction,
+)
 from pykbroker.log.segments.segment import (
     INDEX_SUFFIX,
     LOG_SUFFIX,
     TIME_INDEX_SUFFIX,
-    TXN_INDEX_SUFFIX,
     LogSegment,
     SegmentLimits,
     offset_name,

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 
 from pykbroker.log.fencing import LogFiles
@@ -32,7 +32,8 @@ class LoadedLog:
     recovery_point: int
     log_end_offset: int = 0
     producers: ProducerStateManager = field(default_factory=ProducerStateManager)
-    unindexed: Collection[int] = ()  # the base offsets of the sealed segments whose index files are missing
+    # The base offsets of the segments whose transaction index is missing, or may be.
+    unindexed: set[int] = field(default_factory=set)
     quarantine: Sequence[QuarantineFile] = ()
     bytes_since_snapshot: int = 0
     truncated_bytes: int = 0  # removed by recovery

@@ -23,13 +23,13 @@ from pykbroker.log.recovery.missing_segments import missing_offsets, orphaned_in
 from pykbroker.log.segments import segment_swap
 from pykbroker.log.segments.batch_scan import scan_batches
 from pykbroker.log.segments.file_pool import FilePool
+from pykbroker.log.segments.index import ABORTS_SUFFIX, TXN_INDEX_SUFFIX, update_aborts_marker
 from pykbroker.log.segments.quarantine import Quarantine, list_quarantine
 from pykbroker.log.segments.segment import (
     DELETED_SUFFIX,
     INDEX_SUFFIX,
     LOG_SUFFIX,
     TIME_INDEX_SUFFIX,
-    TXN_INDEX_SUFFIX,
     LogSegment,
     SegmentLimits,
     offset_name,
@@ -159,6 +159,7 @@ class LogLoader:
             segment.sealed = True
         indexed = {*self._offsets_of(INDEX_SUFFIX), *self._offsets_of(TXN_INDEX_SUFFIX)}
         loaded.unindexed = {each.base_offset for each in loaded.segments[:-1] if each.size} - indexed
+        loaded.unindexed |= self._lost_transaction_indexes(loaded.segments)
         first_base = loaded.segments[0].base_offset
         loaded.log_start_offset = max(loaded.log_start_offset, first_base)
         if loaded.unindexed or not self._load_closed(loaded):
@@ -172,6 +173,25 @@ class LogLoader:
         loaded.snapshots.remove_superseded(
             {each.base_offset for each in loaded.segments}, loaded.recovery_point
         )
+
+    def _lost_transaction_indexes(self, segments: list[LogSegment]) -> set[int]:
+        """Return the base offsets of the segments that have an `.aborts` file, but no transaction index.
+
+        An index that Kafka or an earlier version has written gets its `.aborts` file here.
+        """
+        marked = set(self._offsets_of(ABORTS_SUFFIX))
+        indexed = set(self._offsets_of(TXN_INDEX_SUFFIX))
+        lost = set()
+        for segment in segments:
+            if segment.base_offset in indexed and segment.base_offset not in marked:
+                update_aborts_marker(self.files, segment.aborted.path)
+            elif segment.base_offset in marked and segment.base_offset not in indexed:
+                lost.add(segment.base_offset)
+                if self.pace is not None:  # Otherwise another attempt follows.
+                    logger.warning(
+                        "Rebuilding %s from its segment: the file is missing", segment.aborted.path
+                    )
+        return lost
 
     def _load_closed(self, loaded: LoadedLog) -> bool:
         """Load the end offset and the producer state without a scan. Return False if the log needs recovery."""
@@ -252,7 +272,7 @@ class LogLoader:
             stem = name[:OFFSET_DIGITS]
             suffix = name[OFFSET_DIGITS:]
             is_orphan = (
-                suffix in (INDEX_SUFFIX, TIME_INDEX_SUFFIX, TXN_INDEX_SUFFIX)
+                suffix in (INDEX_SUFFIX, TIME_INDEX_SUFFIX, TXN_INDEX_SUFFIX, ABORTS_SUFFIX)
                 and stem.isdigit()
                 and int(stem) not in bases
             )

@@ -112,8 +112,8 @@ class LogRecovery:
     def _rebuild_lost_indexes(self, count: int) -> None:
         """Rebuild the missing indexes of the first `count` segments, which are flushed.
 
-        Without aborted transactions a segment has no transaction index, so only a missing offset index shows that one
-        may be lost. The offset index is therefore written last.
+        Without aborted transactions a segment has no transaction index, so only its `.aborts` file or a missing offset
+        index shows that one may be lost. The offset index is therefore written last.
         """
         loaded = self._loaded
         state = None
@@ -148,7 +148,7 @@ class LogRecovery:
                 continue  # The index entries before this snapshot may be incomplete.
             if offset <= segment.base_offset:
                 return None
-            if segment.aborted.is_emptied():
+            if segment.base_offset in loaded.unindexed or segment.aborted.is_emptied():
                 return None  # Only a scan of the whole segment restores its transaction index.
             batch = segment.resume_indexes(offset)
             if batch is None:

@@ -17,6 +17,10 @@ entry:
 
 An entry belongs to the segment with the abort marker, at `last_offset`, and entries are in marker order. A consumer
 receives the producer ID and the first offset, and skips that producer's records from there to its next marker.
+
+A segment without aborted transactions has no such file, so a deleted one would go unnoticed. The empty file `.aborts`
+therefore says that the segment has a transaction index, and a startup that finds it alone rebuilds the index. It is only
+evidence, and is never synced: a wrong one costs one scan of the segment, and a startup creates any that is missing.
 """
 
 from __future__ import annotations
@@ -25,7 +29,7 @@ import sys
 from array import array
 from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import closing
+from contextlib import closing, suppress
 from itertools import islice, takewhile
 from operator import le, lt
 from struct import Struct
@@ -38,6 +42,8 @@ OFFSET_ENTRY_SIZE = 8
 TIME_ENTRY = Struct(">qi")
 TIME_ENTRY_SIZE = TIME_ENTRY.size  # 12
 ABORTED_ENTRY = Struct(">hqqqq")
+TXN_INDEX_SUFFIX = ".txnindex"
+ABORTS_SUFFIX = ".aborts"
 MAX_RELATIVE_OFFSET = (1 << 31) - 1
 NEEDS_BYTESWAP = sys.byteorder == "little"
 
@@ -193,6 +199,18 @@ class AbortedTransaction(NamedTuple):
     last_stable_offset: int
 
 
+def update_aborts_marker(files: Files, index_path: str) -> None:
+    """Create or remove a segment's `.aborts` file, according to whether its transaction index exists."""
+    prefix, suffix, rest = index_path.rpartition(TXN_INDEX_SUFFIX)
+    if rest or not suffix:
+        return  # The index has a temporary name.
+    with suppress(OSError):  # The next startup does it.
+        if files.exists(index_path):
+            files.open(prefix + ABORTS_SUFFIX, create=True).close()
+        elif files.exists(prefix + ABORTS_SUFFIX):
+            files.unlink(prefix + ABORTS_SUFFIX)
+
+
 class TransactionIndex:
     """The aborted transactions of one segment: loaded at first use, cached until `evict`, and written by `save`.
 
@@ -264,6 +282,8 @@ class TransactionIndex:
             write_tail(self._files, self.path, self._stored * ABORTED_ENTRY.size, data)
         else:
             self._files.unlink(self.path)
+        if not (entries and self._stored):
+            update_aborts_marker(self._files, self.path)
         self._stored = len(entries)
         self._saved = True
         self.unsynced = bool(entries)

@@ -25,9 +25,11 @@ from pykbroker.log.segments.index import (
     MAX_RELATIVE_OFFSET,
     OFFSET_ENTRY_SIZE,
     TIME_ENTRY_SIZE,
+    TXN_INDEX_SUFFIX,
     OffsetIndex,
     TimeIndex,
     TransactionIndex,
+    update_aborts_marker,
     write_tail,
 )
 from wire.records.batch import HEADER_SIZE, LOG_OVERHEAD, MAGIC_OFFSET, MAGIC_V2
@@ -35,7 +37,6 @@ from wire.records.batch import HEADER_SIZE, LOG_OVERHEAD, MAGIC_OFFSET, MAGIC_V2
 LOG_SUFFIX = ".log"
 INDEX_SUFFIX = ".index"
 TIME_INDEX_SUFFIX = ".timeindex"
-TXN_INDEX_SUFFIX = ".txnindex"
 DELETED_SUFFIX = ".deleted"  # appended to one of the suffixes above when the file awaits deletion
 SEGMENT_SUFFIXES = (LOG_SUFFIX, INDEX_SUFFIX, TIME_INDEX_SUFFIX, TXN_INDEX_SUFFIX)
 
@@ -758,6 +759,7 @@ class LogSegment:
         self.retire()
         for suffix in SEGMENT_SUFFIXES:
             self._files.unlink(self.prefix + suffix + self.suffix)
+        update_aborts_marker(self._files, self.aborted.path)
 
     def rename_to_deleted(self) -> list[str]:
         """Rename the segment's files to .deleted, which the next startup removes, and return the new paths.
@@ -778,6 +780,7 @@ class LogSegment:
                 if not self._files.exists(path + DELETED_SUFFIX):
                     continue  # not every segment has every index
             renamed.append(path + DELETED_SUFFIX)
+        update_aborts_marker(self._files, self.aborted.path)
 
         if deleted_index not in renamed:
             with suppress(OSError):  # A full disk must not block a deletion.
@@ -798,6 +801,7 @@ class LogSegment:
         self.suffix = ""
         self.handle.path = self.prefix + LOG_SUFFIX
         self.aborted.path = self.prefix + TXN_INDEX_SUFFIX
+        update_aborts_marker(self._files, self.aborted.path)
 
     def relocate(self, pool: FilePool, directory: str) -> None:
         """Continue in another thread's pool, or after the directory was renamed."""

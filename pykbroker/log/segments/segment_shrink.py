@@ -13,13 +13,12 @@ from contextlib import closing, suppress
 
 from pykbroker.base.machine.files import TEMP_SUFFIX, Files
 from pykbroker.log.fencing import LogToken
-from pykbroker.log.segments.index import TransactionIndex
+from pykbroker.log.segments.index import TXN_INDEX_SUFFIX, TransactionIndex, update_aborts_marker
 from pykbroker.log.segments.quarantine import copy_range
 from pykbroker.log.segments.segment import (
     INDEX_SUFFIX,
     LOG_SUFFIX,
     TIME_INDEX_SUFFIX,
-    TXN_INDEX_SUFFIX,
     LogSegment,
     offset_name,
 )
@@ -84,4 +83,6 @@ class SegmentShrink:
             return self.segment.base_offset
         with suppress(OSError):  # The next startup removes it.
             self._files.unlink(old + TXN_INDEX_SUFFIX)
+        update_aborts_marker(self._files, old + TXN_INDEX_SUFFIX)
+        update_aborts_marker(self._files, self._prefix + TXN_INDEX_SUFFIX)
         return self.base_offset

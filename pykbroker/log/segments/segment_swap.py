@@ -22,12 +22,12 @@ from collections.abc import Callable, Iterable
 from typing import NamedTuple
 
 from pykbroker.base.machine.files import TEMP_SUFFIX, Files
+from pykbroker.log.segments.index import TXN_INDEX_SUFFIX
 from pykbroker.log.segments.segment import (
     INDEX_SUFFIX,
     LOG_SUFFIX,
     SEGMENT_SUFFIXES,
     TIME_INDEX_SUFFIX,
-    TXN_INDEX_SUFFIX,
     LogSegment,
 )
 

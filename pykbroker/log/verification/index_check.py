@@ -10,8 +10,8 @@ from bisect import bisect_left
 from dataclasses import dataclass, field
 
 from pykbroker.base.machine.files import Files
-from pykbroker.log.segments.index import OffsetIndex, TimeIndex, decode_aborted
-from pykbroker.log.segments.segment import INDEX_SUFFIX, TIME_INDEX_SUFFIX, TXN_INDEX_SUFFIX
+from pykbroker.log.segments.index import TXN_INDEX_SUFFIX, OffsetIndex, TimeIndex, decode_aborted
+from pykbroker.log.segments.segment import INDEX_SUFFIX, TIME_INDEX_SUFFIX
 from wire.records.batch import BatchHeader, CorruptBatch, InvalidRecord
 from wire.records.markers import read_marker
 from wire.records.record import read_records

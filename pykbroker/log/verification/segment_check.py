@@ -9,9 +9,9 @@ from typing import Literal, NamedTuple, cast
 from pykbroker.base.machine.files import File, Files
 from pykbroker.log.recovery.segment_reader import is_failed_marker
 from pykbroker.log.segments.batch_scan import SCAN_CHUNK_BYTES, find_batch, header_at, scan_batches
-from pykbroker.log.segments.index import MAX_RELATIVE_OFFSET
+from pykbroker.log.segments.index import MAX_RELATIVE_OFFSET, TXN_INDEX_SUFFIX
 from pykbroker.log.segments.quarantine import is_all_zeros
-from pykbroker.log.segments.segment import LOG_SUFFIX, TXN_INDEX_SUFFIX, offset_name
+from pykbroker.log.segments.segment import LOG_SUFFIX, offset_name
 from pykbroker.log.verification.index_check import IndexCheck, Transactions
 from pykbroker.log.verification.listing import LogListing
 from wire.records.batch import ATTRIBUTES_OFFSET, crc32c

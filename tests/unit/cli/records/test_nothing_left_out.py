@@ -38,7 +38,9 @@ def values(lines):
 
 
 @pytest.mark.slower
-@pytest.mark.parametrize("command", [("export", "orders", "--to", "-"), ("consume", "orders", "--stop-at-end")])
+@pytest.mark.parametrize(
+    "command", [("export", "orders", "--to", "-"), ("consume", "orders", "--stop-at-end")]
+)
 def test_command_fails_at_a_damaged_batch(run, broker, monkeypatch, command):
     broker.produce("orders", "first")
     broker.produce("orders", "amount=1000")

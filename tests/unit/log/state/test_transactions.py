@@ -15,6 +15,7 @@ from pykbroker.log.log import Log
 from pykbroker.log.segments.file_pool import MIN_SEGMENT_CHARGE_BYTES
 from pykbroker.log.segments.index import ABORTED_ENTRY, AbortedTransaction, decode_aborted
 from pykbroker.testing.clock import START_MS
+from tests.support.log.sample_log import fill
 from wire.errors import ErrorCode
 from wire.records.batch import TRANSACTIONAL_BIT, Codec, iterate_batches, read_header
 from wire.records.markers import EndMarker, build_marker
@@ -167,7 +168,9 @@ def test_transaction_state_survives_a_restart(
 
 
 @pytest.mark.parametrize("segment_bytes", [200, 1_000, 1_000_000])
-@pytest.mark.parametrize("suffixes", [(".index", ".timeindex", ".txnindex"), (".index", ".timeindex")])
+@pytest.mark.parametrize(
+    "suffixes", [(".index", ".timeindex", ".txnindex"), (".index", ".timeindex"), (".txnindex",)]
+)
 def test_transaction_state_survives_the_deletion_of_all_indexes(
     disk: Any, open_log: Callable[..., Log], segment_bytes: int, suffixes: tuple[str, ...]
 ) -> None:
@@ -186,6 +189,56 @@ def test_transaction_state_survives_the_deletion_of_all_indexes(
         log = open_log(disk, segment_bytes=segment_bytes, clean=clean, recovery_point=log.recovery_point)
         assert state(log) == before
         log.close()
+
+
+def bases_with(disk: Any, log: Log, suffix: str) -> list[str]:
+    return sorted(name.removesuffix(suffix) for name, _ in disk.listdir(log.path) if name.endswith(suffix))
+
+
+@pytest.mark.parametrize("segment_bytes", [200, 1_000_000])
+def test_deleted_transaction_index_is_rebuilt_after_a_kill(
+    disk: Any, open_log: Callable[..., Log], segment_bytes: int
+) -> None:
+    log = open_log(disk, segment_bytes=segment_bytes)
+    append_transactions(log)
+    log.flush()
+    before = state(log)
+    log.abandon()
+    for segment in log.segments:
+        disk.unlink(segment.aborted.path)
+    assert state(open_log(disk, segment_bytes=segment_bytes, recovery_point=log.recovery_point)) == before
+
+
+def test_aborts_files_follow_the_transaction_indexes(disk: Any, open_log: Callable[..., Log]) -> None:
+    log = open_log(disk, segment_bytes=200)
+    append_transactions(log)
+    log.close()
+    indexed = bases_with(disk, log, ".txnindex")
+    assert bases_with(disk, log, ".aborts") == indexed != []
+
+    # A log of Kafka or of an earlier version gets them without a recovery.
+    for base in indexed:
+        disk.unlink(f"{log.path}/{base}.aborts")
+    log = Log.open(disk, log.path, "t", 0, log.settings, 0, recovery_point=log.recovery_point, pace=None)
+    assert bases_with(disk, log, ".aborts") == indexed
+
+    log.increment_log_start_offset(log.log_end_offset)
+    assert bases_with(disk, log, ".aborts") == bases_with(disk, log, ".txnindex") != indexed
+
+
+@pytest.mark.parametrize("segment_bytes", [200, 1_000_000])
+def test_wrong_aborts_file_costs_one_recovery(
+    disk: Any, open_log: Callable[..., Log], segment_bytes: int
+) -> None:
+    log = open_log(disk, segment_bytes=segment_bytes)
+    fill(log)
+    log.close()
+    for segment in log.segments:
+        disk.atomic_write(segment.prefix + ".aborts", b"")
+    log = open_log(disk, segment_bytes=segment_bytes, recovery_point=log.recovery_point)
+    log.close()
+    assert not bases_with(disk, log, ".aborts")
+    assert not log.damage.offsets
 
 
 def test_aborted_entries_below_the_recovery_point_survive_a_kill(
