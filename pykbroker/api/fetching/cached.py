@@ -222,7 +222,7 @@ class CachedFetch(WaitingFetch[ResponseBody]):
                 raise NeedsHandler
             read = read_partition(self.fetch, partition, requested, limit, 0)
             if read.check is not None and type(read.records) is bytes:
-                read = read._replace(records=partition.finish_check(read.check))
+                read = partition.finish_check(read, isolation)
         except PARTITION_ERRORS:
             raise NeedsHandler from None
         records, high_watermark, _, _, diverging, _, _ = read

@@ -58,7 +58,7 @@ async def read_message_set(
         if result.check is not None:
             while result.check.step():
                 await ctx.yield_if_due()
-            result = result._replace(records=partition.finish_check(result.check), check=None)
+            result = partition.finish_check(result, READ_UNCOMMITTED)
         if not result.records:
             return result
         try:

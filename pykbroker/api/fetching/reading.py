@@ -30,7 +30,7 @@ from pykbroker.api.stranded_clients import is_cut_off
 from pykbroker.core.fetch_sessions import PartitionResponses, SessionPartition
 from pykbroker.errors import ApiError
 from pykbroker.log.segments.cold_data import IndexLoad
-from pykbroker.log.verification.read_check import STEP_BYTES, ReadCheck
+from pykbroker.log.verification.read_check import STEP_BYTES
 from pykbroker.server.partitions.cold_reads import ColdRead, cold_reads
 from pykbroker.server.partitions.partition import Partition
 from pykbroker.server.partitions.partition_reads import PartitionRead, available_bytes
@@ -81,7 +81,7 @@ class FetchPass(Findings):
         self.skips_cold = skips_cold and not self._converts
         self.cold: list[ColdRead] = []
         self.responses: PartitionResponses = []
-        self.unchecked: list[tuple[int, Partition, ReadCheck]] = []
+        self.unchecked: list[tuple[int, Partition, PartitionRead]] = []
         self.watched: list[tuple[Partition, int]] = []
         self.cut_off: list[int] = []
         self.byte_count = 0
@@ -123,26 +123,27 @@ class FetchPass(Findings):
     async def check_records(self) -> None:
         """Verify the records in steps. A row then ends before a damaged batch, or has an error if that is its first."""
         ctx = self.fetch.ctx
+        isolation = self.fetch.isolation
         bytes_since_yield = 0
-        for position, partition, check in self.unchecked:
+        for position, partition, result in self.unchecked:
             if bytes_since_yield >= STEP_BYTES:
                 bytes_since_yield = 0
                 await ctx.yield_if_due()
-            while check.step():
+            while result.check is not None and result.check.step():
                 await ctx.yield_if_due()
 
-            requested, row = self.responses[position]
-            size = len(row.records or b"")
+            requested, _ = self.responses[position]
+            size = len(result.records)
             bytes_since_yield += size
             self.byte_count -= size
             try:
-                records = partition.finish_check(check)
+                checked = partition.finish_check(result, isolation)
             except PARTITION_ERRORS as error:
                 self.responses[position] = (requested, error_row(ctx, requested, error))
                 self.has_error = True
             else:
-                row.records = records
-                self.byte_count += len(records)
+                self.responses[position] = (requested, row_of(requested.index, checked, isolation))
+                self.byte_count += len(checked.records)
         self.unchecked.clear()
 
     def read_partitions(self, partitions: Sequence[SessionPartition]) -> None:
@@ -260,7 +261,7 @@ class FetchPass(Findings):
         """Add the row of a read. Return whether it has found nothing: no records, no divergence and no withheld batch."""
         row = row_of(requested.index, result, self.fetch.isolation)
         if result.check is not None:
-            self.unchecked.append((len(self.responses), partition, result.check))
+            self.unchecked.append((len(self.responses), partition, result))
         self.responses.append((requested, row))
         self.watched.append((partition, partition.log.version))
         self.has_partitions = True

@@ -33,7 +33,7 @@ class ReadCheck:
 
     Attributes:
         error: Why `finish` has returned only a part of the records, or None.
-        error_offset: The first offset that this error concerns.
+        next_offset: The offset after the batches that `finish` has returned, or `offset` if there are none.
 
     Raises:
         OSError: The segment cannot be read, or the lookup of `offset` has skipped a damaged batch.
@@ -41,10 +41,10 @@ class ReadCheck:
 
     def __init__(self, log: Log, offset: int, records: bytes | FileSlice) -> None:
         self.error: OSError | None = None
-        self.error_offset = offset
+        self.offset = offset
+        self.next_offset = offset
         self._log = log
         self._token = log.token
-        self._offset = offset
         self._records = records
 
         first = read_header(self._read(0, HEADER_SIZE))
@@ -90,22 +90,22 @@ class ReadCheck:
         while self.step():
             pass
         verifier = self._verifier
-        is_sure = self.error is None and not verifier.is_damaged and verifier.is_confirmed
-        if not self._token.is_current or (self._handle.retired and not is_sure):
+        if not self._token.is_current or self._handle.retired:
             self.error = None
             return b""
 
         if self.error is None and not verifier.is_damaged and not verifier.is_confirmed:
             self._compare_with_next_batch()
+        if verifier.intact_size:
+            self.next_offset = max(self.offset, verifier.next_offset)
         if self.error is None and not verifier.is_damaged:
-            self._log.trusted.add_verified(range(self._offset, verifier.next_offset), now_ms)
+            self._log.trusted.add_verified(range(self.offset, self.next_offset), now_ms)
             return self._records
 
         if self.error is None:
             self.error = _damage_at(self._segment, self._start + verifier.intact_size)
         if not verifier.intact_size:
             return b""
-        self.error_offset = max(self._offset, verifier.next_offset)
         if isinstance(self._records, FileSlice):
             return self._records.before(verifier.intact_size, verifier.next_offset)
         return self._records[: verifier.intact_size]

@@ -47,7 +47,7 @@ Kafka counterparts: Partition, DelayedProduce.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from copy import copy
 from functools import partial
 
@@ -68,7 +68,6 @@ from pykbroker.log.batches.validate import AppendOrigin, ValidatedBatch, header_
 from pykbroker.log.log import Log, LogAppendInfo
 from pykbroker.log.segments.file_slice import FileSlice
 from pykbroker.log.state.epochs import NO_EPOCH, EpochEnd
-from pykbroker.log.verification.read_check import ReadCheck
 from pykbroker.server.partitions.batch_order import check_first_batch, check_rejected_batches
 from pykbroker.server.partitions.disk_faults import DiskFaults
 from pykbroker.server.partitions.flush_rule import NO_FLUSH, choose_flush_rule
@@ -78,6 +77,7 @@ from pykbroker.server.partitions.partition_reads import (
     READ_COMMITTED,
     READ_UNCOMMITTED,
     PartitionRead,
+    aborted_before,
     aborted_in,
     begin_check,
     diverging_epoch,
@@ -902,9 +902,9 @@ class Partition:
                         log, offset, records, max_bytes, upto, min_one, max_in_memory, now_ms
                     )
                 check = begin_check(log, read_offset, records, now_ms)
-            aborted = (
-                aborted_in(log, offset, upto, records) if isolation == READ_COMMITTED and records else ()
-            )
+            # Unverified offsets must not decide which transactions are listed, so `finish_check` does that.
+            lists_aborted = isolation == READ_COMMITTED and check is None
+            aborted = aborted_in(log, offset, upto, records) if lists_aborted and records else ()
         except OSError as error:
             self.faults.record_read_failure(error, offset)
             # Clients retry the error that this raises, unlike CORRUPT_MESSAGE.
@@ -913,17 +913,25 @@ class Partition:
 
         if isinstance(records, FileSlice):
             records.report_failure = partial(self.faults.record_read_failure, offset=offset)
-        if check is not None and not defers_check:
-            records = self.finish_check(check)
-            check = None
-        return _new_tuple(PartitionRead, (records, high_watermark, stable, log_start, None, aborted, check))
+        result = _new_tuple(PartitionRead, (records, high_watermark, stable, log_start, None, aborted, check))
+        return result if check is None or defers_check else self.finish_check(result, isolation)
 
-    def finish_check(self, check: ReadCheck) -> bytes | FileSlice:
-        """Return the intact batches at the start of a read, and report any damage. The errors are those of `read`."""
+    def finish_check(self, result: PartitionRead, isolation: int) -> PartitionRead:
+        """Complete a deferred read: keep the batches before any damage, and report it. The errors are those of `read`."""
+        check = result.check
+        assert check is not None
         records = check.finish(self.clock.monotonic_ms())
         if check.error is not None:
-            self.faults.record_read_failure(check.error, check.error_offset)
+            self.faults.record_read_failure(check.error, check.next_offset)
             if not records:
-                self.options.damaged.check_readable(self, check.error_offset)
+                self.options.damaged.check_readable(self, check.offset)
                 raise check.error
-        return records
+
+        aborted: Sequence[tuple[int, int]] = ()
+        if isolation == READ_COMMITTED and records:
+            try:
+                aborted = aborted_before(self.log, check.offset, result.last_stable_offset, check.next_offset)
+            except OSError as error:
+                self.faults.record_read_failure(error, check.offset)
+                raise
+        return result._replace(records=records, aborted=aborted, check=None)

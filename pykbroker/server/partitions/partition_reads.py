@@ -37,7 +37,7 @@ class PartitionRead(NamedTuple):
         records: Complete batches as they are stored. It is empty at the end of the log and if the logs diverge.
         diverging: See `diverging_epoch`.
         aborted: For READ_COMMITTED, the producer ID and first offset of each aborted transaction among the records.
-        check: A verification that was deferred. The records may be sent only as `Partition.finish_check` returns them.
+        check: A verification that was deferred. Only the result of `Partition.finish_check` may then be sent.
     """
 
     records: bytes | FileSlice
@@ -108,6 +108,14 @@ def aborted_in(log: Log, offset: int, upto: int, records: bytes | FileSlice) -> 
         for _, header in iterate_batches(records):
             upto = header.next_offset
     return [(producer_id, first_offset) for producer_id, first_offset in aborted if first_offset < upto]
+
+
+def aborted_before(log: Log, offset: int, upto: int, next_offset: int) -> Sequence[tuple[int, int]]:
+    """Like `aborted_in`, for records that are known to end before `next_offset`."""
+    aborted = log.aborted_transactions(offset, upto)
+    return [
+        (producer_id, first_offset) for producer_id, first_offset in aborted if first_offset < next_offset
+    ]
 
 
 def begin_check(log: Log, offset: int, records: bytes | FileSlice, now_ms: int) -> ReadCheck | None:

@@ -7,14 +7,22 @@ from pathlib import Path
 
 import pytest
 
+from pykbroker.log.batches.validate import AppendOrigin
 from pykbroker.log.segments.segment import CorruptSegmentError
 from pykbroker.log.state.trusted_offsets import TRUST_MS
-from pykbroker.server.partitions.partition_reads import READ_ALL, READ_UNCOMMITTED, begin_check
+from pykbroker.server.partitions.partition_reads import (
+    READ_ALL,
+    READ_COMMITTED,
+    READ_UNCOMMITTED,
+    begin_check,
+)
 from pykbroker.server.sharing.log_reader import read_batches
 from tests.support.handlers.fetch_requests import append_values, fetch, fetch_topic, partitions_of
 from tests.support.handlers.handler_client import versions_of
 from tests.support.handlers.storage_broker import batch, topic
 from wire.errors import ErrorCode
+from wire.records.batch import TRANSACTIONAL_BIT
+from wire.records.markers import EndMarker, build_marker
 
 SMALL = b"intact"
 LARGE = bytes(300_000)  # The response refers to the file.
@@ -70,6 +78,21 @@ def test_share_group_gets_no_damaged_batch(broker):
     assert len(records) == 2 * size
     with pytest.raises(CorruptSegmentError):
         read_batches(broker.partition(), 2, 100_000, READ_UNCOMMITTED)
+
+
+@pytest.mark.parametrize("data", [bytes(8), bytes(70)], ids=["lowered offset", "zeros"])
+def test_damage_hides_no_aborted_transaction(broker, data):
+    broker.set_topics(topic("t"))
+    partition = broker.partition()
+    append_values(broker, SMALL, SMALL)
+    aborted = batch(SMALL, producer_id=7, producer_epoch=0, base_sequence=0, attributes=TRANSACTIONAL_BIT)
+    partition.append_as_leader(aborted, AppendOrigin.COORDINATOR, 1)
+    marker_position = partition.log.segments.active.size
+    partition.append_as_leader(build_marker(EndMarker(False, 0), 7, 0, 1000), AppendOrigin.COORDINATOR, 1)
+    overwrite(partition, marker_position, data)
+
+    result = partition.read(0, 100_000, READ_COMMITTED)
+    assert (len(result.records), result.aborted) == (marker_position, [(7, 2)])
 
 
 def test_follower_gets_the_stored_batches(broker):
