@@ -24,8 +24,11 @@ from pykbroker.log.segments.file_slice import FileSlice
 from pykbroker.log.segments.segment import BatchPosition, CorruptSegmentError, LogSegment
 from wire.records.batch import HEADER_SIZE, read_header
 from wire.records.checksums import BatchVerifier
+from wire.records.parsing import IS_COMPILED
 
-STEP_BYTES = 256 * 1024  # This fits into the CPU's cache, and takes under a millisecond with the C extension.
+CHUNK_BYTES = 96 * 1024  # This fits into the CPU's cache, and malloc needs no new pages for it.
+# With the C extension, the usual read of 1 MiB takes about half a millisecond, and a yield would add much to that.
+STEP_BYTES = 1024 * 1024 if IS_COMPILED else 256 * 1024
 
 
 class ReadCheck:
@@ -76,14 +79,16 @@ class ReadCheck:
     def step(self) -> bool:
         """Verify the next `STEP_BYTES`, and return whether more remain."""
         verifier = self._verifier
-        remaining = len(self._records) - verifier.position
-        if not remaining or verifier.is_damaged or self.error is not None:
-            return False
-        try:
-            verifier.feed(self._read(verifier.position, min(remaining, STEP_BYTES)))
-        except OSError as error:
-            self.error = error
-        return remaining > STEP_BYTES
+        size = len(self._records)
+        step_end = verifier.position + STEP_BYTES
+        while verifier.position < size and not verifier.is_damaged and self.error is None:
+            if verifier.position >= step_end:
+                return True
+            try:
+                verifier.feed(self._read(verifier.position, min(size - verifier.position, CHUNK_BYTES)))
+            except OSError as error:
+                self.error = error
+        return False
 
     def finish(self, now_ms: int) -> bytes | FileSlice:
         """Do the remaining steps, and return the batches before the first damaged one. The time is monotonic."""

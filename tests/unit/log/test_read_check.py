@@ -86,6 +86,7 @@ def test_consumer_can_continue_after_a_damaged_batch(max_bytes, max_in_memory, i
 
 def test_truncation_during_the_check_is_no_finding(monkeypatch):
     monkeypatch.setattr(read_check, "STEP_BYTES", SIZE)
+    monkeypatch.setattr(read_check, "CHUNK_BYTES", SIZE)
     _, log = log_with(CONSECUTIVE)
     check = begin(log, 0)
     assert check.step()
