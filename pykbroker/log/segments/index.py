@@ -279,7 +279,13 @@ class TransactionIndex:
         entries = self._listed()
         if entries:
             data = b"".join(ABORTED_ENTRY.pack(0, *entry) for entry in entries[self._stored :])
-            write_tail(self._files, self.path, self._stored * ABORTED_ENTRY.size, data)
+            is_new = not self._stored and not self._files.exists(self.path)
+            try:
+                write_tail(self._files, self.path, self._stored * ABORTED_ENTRY.size, data)
+            except OSError:
+                if is_new:  # A startup rebuilds a missing index, but not an incomplete one.
+                    self._files.unlink(self.path)
+                raise
         else:
             self._files.unlink(self.path)
         if not (entries and self._stored):
@@ -289,18 +295,15 @@ class TransactionIndex:
         self.unsynced = bool(entries)
 
     def save_durably(self) -> None:
-        """Write and sync a rebuilt index. After a failed fsync, remove the file, which would pass for a complete one."""
-        self.save()
-        if not self.unsynced:
-            return
-        try:
-            with closing(self._files.open(self.path)) as file:
-                file.fsync()
-        except OSError:
-            self._stored = 0
-            self._saved = False
-            self._files.unlink(self.path)
-            raise
+        """Write a rebuilt index atomically, because a startup would take a part of it for the complete one."""
+        entries = self._listed()
+        if entries:
+            self._files.atomic_write(self.path, b"".join(ABORTED_ENTRY.pack(0, *entry) for entry in entries))
+            update_aborts_marker(self._files, self.path)
+            self._stored = len(entries)
+            self._saved = True
+        else:
+            self.save()
 
 
 def write_tail(files: Files, path: str, position: int, data: bytes, sets_size_first: bool = False) -> None:

@@ -15,6 +15,7 @@ from pykbroker.log.log import Log
 from pykbroker.log.segments.file_pool import MIN_SEGMENT_CHARGE_BYTES
 from pykbroker.log.segments.index import ABORTED_ENTRY, AbortedTransaction, decode_aborted
 from pykbroker.testing.clock import START_MS
+from pykbroker.testing.simulated.disk import MemoryFile
 from tests.support.log.sample_log import fill
 from wire.errors import ErrorCode
 from wire.records.batch import TRANSACTIONAL_BIT, Codec, iterate_batches, read_header
@@ -207,6 +208,57 @@ def test_deleted_transaction_index_is_rebuilt_after_a_kill(
     for segment in log.segments:
         disk.unlink(segment.aborted.path)
     assert state(open_log(disk, segment_bytes=segment_bytes, recovery_point=log.recovery_point)) == before
+
+
+def close_and_delete_transaction_indexes(disk: Any, log: Log) -> Any:
+    """Append transactions, of which only sealed segments have the markers, and return the log's `state`."""
+    append_transactions(log)
+    for _ in range(10):
+        write(log, None)
+    before = state(log)
+    log.close()
+    for segment in log.segments:
+        disk.unlink(segment.aborted.path)
+    return before
+
+
+@pytest.mark.parametrize("free_bytes", [0, 20, 50])
+@pytest.mark.parametrize("segment_bytes", [200, 1_000])
+def test_rebuild_on_a_full_disk_leaves_no_incomplete_transaction_index(
+    disk: Any, open_log: Callable[..., Log], segment_bytes: int, free_bytes: int
+) -> None:
+    log = open_log(disk, segment_bytes=segment_bytes)
+    before = close_and_delete_transaction_indexes(disk, log)
+    options = {"segment_bytes": segment_bytes, "recovery_point": log.recovery_point}
+    disk.capacity = disk.used_bytes + free_bytes
+    log = open_log(disk, **options)
+    assert state(log) == before
+    with suppress(OSError):
+        log.close()
+
+    disk.capacity = None
+    assert state(open_log(disk, **options)) == before
+
+
+def test_interrupted_rebuild_of_a_transaction_index_is_repeated(
+    disk: Any, open_log: Callable[..., Log], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    log = open_log(disk, segment_bytes=200)
+    before = close_and_delete_transaction_indexes(disk, log)
+    options = {"segment_bytes": 200, "recovery_point": log.recovery_point}
+    killed = []
+    pwritev = MemoryFile.pwritev
+
+    def copy_disk_and_write(*arguments: Any) -> None:
+        killed.append(disk.after_kill())
+        pwritev(*arguments)
+
+    with monkeypatch.context() as patch:
+        patch.setattr(MemoryFile, "pwritev", copy_disk_and_write)
+        open_log(disk, **options)
+    assert killed
+    for each in killed:
+        assert state(open_log(each, **options)) == before
 
 
 def test_aborts_files_follow_the_transaction_indexes(disk: Any, open_log: Callable[..., Log]) -> None:
