@@ -194,6 +194,7 @@ class Receiver:
         self._linger_s = FIRST_LINGER_S
         self._has_reported_missing = False
         self._waits_for_topic = True
+        self._damage: CommandError | None = None  # raised once the records before it have been returned
         self.is_reading = self.is_missing = False
         self.ended: set[TopicPartition] = set()
         settings = librdkafka_settings(
@@ -205,6 +206,8 @@ class Receiver:
         self._consumer: Consumer = create_client(Consumer, settings | {"error_cb": self._outage.on_error})
 
     def poll(self) -> list[ConsumedRecord]:
+        if self._damage is not None:
+            raise self._damage
         if self._clock.monotonic_ms() >= self._next_refresh_ms:
             self._refresh_metadata()
         first = self._consumer.poll(POLL_TIMEOUT_S)
@@ -220,6 +223,8 @@ class Receiver:
             self._linger_s = LINGER_S
             if self._outage.is_down:
                 self._outage.end()
+        elif self._damage is not None:
+            raise self._damage
         return sorted(records, key=BY_PARTITION)  # Group them by partition, as Kafka's scripts do.
 
     def _handle_error(self, message: Message) -> bool:
@@ -233,7 +238,8 @@ class Receiver:
         elif code == KafkaError.UNKNOWN_TOPIC_OR_PART:
             self._next_refresh_ms = 0
         elif code == KafkaError.INVALID_MSG:  # librdkafka's name for CORRUPT_MESSAGE
-            raise damaged_batch_error(f"{message.topic()}-{message.partition()} at offset {message.offset()}")
+            subject = f"{message.topic()}-{message.partition()} at offset {message.offset()}"
+            self._damage = self._damage or damaged_batch_error(subject)
         else:
             raise_unless_transient(error, f"topic {message.topic()}" if message.topic() else "reading")
         return False

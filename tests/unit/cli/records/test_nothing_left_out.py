@@ -50,6 +50,8 @@ def test_command_fails_at_a_damaged_batch(run, broker, monkeypatch, command):
     assert done.code == 1
     assert "orders-0 at offset 1: the stored batch is damaged (CORRUPT_MESSAGE)" in done.err
     assert "9000" not in done.out
+    if command[0] == "consume":
+        assert "first" in done.out
 
 
 @pytest.mark.slower
