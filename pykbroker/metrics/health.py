@@ -13,10 +13,12 @@ import trio
 
 from pykbroker.base.machine.time_slice import TimeSlice
 from pykbroker.core.cluster.image import NO_CONTROLLER, NO_LEADER, BrokerImage
+from pykbroker.core.controller.partitions_without_logs import awaits_lost_log
 from pykbroker.log.state.damage_marker import describe_offsets
 from pykbroker.metrics.disk_health import failed_log_problems, hanging_disk_problems
 from pykbroker.server.cluster.quorum_status import TIMEOUT_S, UNKNOWN, NoLeader
 from pykbroker.server.partitions.damaged_replicas import REPAIR
+from pykbroker.server.partitions.missing_logs import describe_missing_logs
 from pykbroker.server.partitions.roles import Role
 from pykbroker.server.peers.control_requests import API_VERSIONS
 from zk.data import KeeperState
@@ -56,10 +58,13 @@ async def cluster_problems(broker: Services) -> list[str]:
     problems = await control_problems(broker)
     image, time_slice = broker.metadata.image, TimeSlice(broker.clock)
     offline, under_replicated = [], []
+    missing = []
     for topic in image.topics.values():
         for each in topic.partitions:
             if each.leader == NO_LEADER:
                 offline.append((topic.name, each.index))
+                if awaits_lost_log(each, broker.id):
+                    missing.append((topic.name, each.index))
             # The controller removes a broker from the ISRs only some time after its registration has gone.
             elif sum(replica in image.brokers for replica in each.isr) < len(each.replicas):
                 under_replicated.append((topic.name, each.index))
@@ -67,6 +72,8 @@ async def cluster_problems(broker: Services) -> list[str]:
     for state, found in (("offline", offline), ("under-replicated", under_replicated)):
         if found:
             problems.append(f"{state} partitions: {len(found)}, such as {found[0][0]}-{found[0][1]}")
+    if missing:
+        problems.append(describe_missing_logs(missing, broker.log_dirs.suspect_paths))
     problems += [f"log directory {path} of this broker is full" for path in broker.upkeep.full_disks.paths()]
     problems += failed_log_problems(broker)
     problems += hanging_disk_problems(broker)

@@ -24,14 +24,12 @@ from pykbroker.base.machine.threads import Threads
 from pykbroker.base.partition_ids import TopicPartition
 from pykbroker.base.program_log import get_logger
 from pykbroker.core.cluster.image import BrokerImage
-from pykbroker.core.cluster.znodes import BROKER_TOPICS
 from pykbroker.errors import ApiError, ExitCode, StartError, StartInterrupted
 from pykbroker.log.directories import log_incarnation
 from pykbroker.log.directories.log_dir import start_errors
 from pykbroker.log.directories.log_manager import LogManager
 from pykbroker.server.cluster import broker_registration
 from pykbroker.server.cluster.broker_stores import BrokerStore
-from pykbroker.server.cluster.image_loading import children
 from pykbroker.server.cluster.metadata_cache import MetadataCache
 from pykbroker.server.cluster.recovery_progress import QUORUM_RESTORED
 from pykbroker.server.controller.controller import Controller
@@ -134,30 +132,26 @@ class Registration:
         )
         unclean_shutdown = not self._log_dirs.had_clean_shutdown
         self._metadata_store.expect_cluster(cluster_id)
-        self._log_dirs.identify(self._broker_id, cluster_id)
+        self._log_dirs.check_owners(self._broker_id, cluster_id)
         is_shared = self._metadata_store.is_shared
         files = self._log_dirs.files
         dirs = self._log_dirs.dirs
         previous_dir_count = len(dirs) if is_shared else log_incarnation.read_directory_count(files, dirs)
-        may_lack_logs = is_shared or (
-            (self._log_dirs.has_new_directory or previous_dir_count > len(dirs))
-            and bool(await children(self._store, BROKER_TOPICS))
-        )
         if not is_shared:
             with start_errors(",".join(self._log_dirs.paths)):
                 life = log_incarnation.read_incarnation(files, self._log_dirs.paths)
             self._incarnation = life or log_incarnation.FIRST_INCARNATION
-        if may_lack_logs:
-            run = await lost_logs.begin_run(
-                self._store,
-                self._broker_id,
-                self._log_dirs,
-                is_shared,
-                unclean_shutdown,
-                self._controller.registered_brokers.read,
-                is_restored=loss is not None and loss.cause == QUORUM_RESTORED,
-            )
-            self._incarnation = run.incarnation or self._incarnation
+        run = await lost_logs.begin_run(
+            self._metadata_store,
+            self._broker_id,
+            self._log_dirs,
+            unclean_shutdown,
+            self._controller.registered_brokers.read,
+            is_restored=loss is not None and loss.cause == QUORUM_RESTORED,
+        )
+        self._incarnation = run.incarnation or self._incarnation
+        # A new directory may be the only sign of lost logs, so it stays new until they are recorded.
+        self._log_dirs.claim_new_directories(self._broker_id, cluster_id)
         if loss is not None:
             self._metadata_store.make_durable()  # The recovered metadata must not be lost again.
             await self._metadata_recovery.recover(loss)
@@ -166,7 +160,7 @@ class Registration:
             self._metadata_store.make_durable()  # New leader epochs must be durable before they are used.
         await self._register(cluster_id, unclean_shutdown)
         await self._local_commands.finish_loading(self._clock)
-        if may_lack_logs:
+        if is_shared:
             await lost_logs.record_run(self._store, self._broker_id, run)
         if previous_dir_count != len(dirs):
             with suppress(OSError):  # If the disk is full, a later startup records it.

@@ -152,12 +152,20 @@ def look_up(
             raise ApiError(ErrorCode.INVALID_REQUEST)
         if timestamp < 0 and ctx.version < FIRST_VERSION.get(timestamp, NO_VERSION):
             raise ApiError(ErrorCode.UNSUPPORTED_VERSION)
-        partition = ctx.broker.replicas.partition(name, requested.partition_index)
         debugging = request.replica_id == DEBUGGING
+        asks_for_log_end = debugging and timestamp == LATEST and ctx.version >= FIRST_WITH_RECORD_TIMESTAMPS
+        if asks_for_log_end and (
+            missing := ctx.broker.replicas.logs.missing.get((name, row.partition_index))
+        ):
+            row.leader_epoch, row.offset = (
+                missing.end
+            )  # An unclean election can choose only a replica that reports.
+            return row
+        partition = ctx.broker.replicas.partition(name, requested.partition_index)
         partition.check_leader(requested.current_leader_epoch, allow_follower=debugging)
         if timestamp != LATEST and not debugging:
             partition.options.damaged.check_readable(partition, partition.log.replicated_start_offset)
-        if debugging and timestamp == LATEST and ctx.version >= FIRST_WITH_RECORD_TIMESTAMPS:
+        if asks_for_log_end:
             row.leader_epoch, row.offset = partition.last_epoch_and_offset
             return row
         if ctx.version < FIRST_WITH_RECORD_TIMESTAMPS:

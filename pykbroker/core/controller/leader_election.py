@@ -78,9 +78,11 @@ def awaits_comparison(partition: PartitionImage, incarnations: Incarnations, unc
     """Return whether the partition waits for a log comparison: by rule 2, or because `unclean` elections are enabled."""
     if partition.leader != NO_LEADER or trusted_replicas(partition, incarnations):
         return False
-    return not incarnations.keys().isdisjoint(partition.candidates) or (
-        unclean and any(each in incarnations and each not in partition.lost for each in partition.replicas)
-    )
+    if not incarnations.keys().isdisjoint(partition.candidates):
+        return True
+    # A replica whose log is lost is a reason for an unclean election only if all logs are lost.
+    electable = [each for each in partition.replicas if each not in partition.lost] or partition.replicas
+    return unclean and not incarnations.keys().isdisjoint(electable)
 
 
 def has_deferred_shrink(partition: PartitionImage, incarnations: Incarnations) -> bool:

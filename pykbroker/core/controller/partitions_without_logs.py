@@ -6,13 +6,14 @@ it removes itself from the ISR in the partition state (server/znode_recovery/los
 Kafka's, reads that state before an election. The broker rejoins the ISR like any follower. It also removes itself from
 the eligible leader replicas (eligible_leaders.py), because its other logs may keep their incarnation.
 
-If it was the last candidate, no replica is known to have all committed records, so the partition waits. Until there is a
-leader again, a field that pykbroker adds to the state lists the brokers whose logs are lost.
-The wait ends in one of three ways:
+If it was the last candidate, or the only replica, no replica is known to have all committed records. The partition then
+waits, and the broker creates no log for it (server/partitions/missing_logs.py). Until there is a leader again, a field that
+pykbroker adds to the state lists the brokers whose logs are lost. The wait ends in one of two ways:
 
 1. The original disk returns. If it is from the last run before the loss and there was no leader since, its log is in sync.
-2. An unclean election chooses the most complete log.
-3. All replicas report their logs as lost. There is nothing left to wait for, so the most complete log wins (log_choice.py).
+2. An unclean election chooses the most complete log (log_choice.py).
+
+This holds even if all replicas have lost their logs, because a disk that is mounted late looks like one that was replaced.
 
 A missing log may also never have been created, because its broker, or every broker, was killed at that moment. Such a
 broker stays in the ISR and only clears its incarnation for that partition. Another member then leads if it is trusted,
@@ -36,6 +37,11 @@ def has_had_leader(partition: PartitionImage) -> bool:
     return partition.leader != NO_LEADER or partition.leader_epoch > 0
 
 
+def awaits_lost_log(partition: PartitionImage, broker_id: int) -> bool:
+    """Return whether the partition has no candidate, and this broker's log is among the lost ones."""
+    return broker_id in partition.lost and not partition.candidates
+
+
 def without_log(
     partition: PartitionImage, broker_id: int, run: int, incarnations: Incarnations
 ) -> PartitionImage:
@@ -43,11 +49,11 @@ def without_log(
 
     `run` is the number of the broker's last run.
     """
-    if partition.replicas == (broker_id,) or not has_had_leader(partition):
-        return partition  # No other replica could lead, or there was nothing to lose.
+    if not has_had_leader(partition):
+        return partition  # There was nothing to lose.
     isr = tuple(each for each in partition.isr if each != broker_id)
     eligible = tuple(each for each in partition.eligible if each != broker_id)
-    if partition.leader in trusted_replicas(partition, incarnations):
+    if partition.leader != broker_id and partition.leader in trusted_replicas(partition, incarnations):
         # That leader knows which followers are in sync.
         if broker_id not in partition.candidates:
             return partition
@@ -55,8 +61,6 @@ def without_log(
             partition._replace(isr=isr, partition_epoch=partition.partition_epoch + 1), (broker_id,)
         )
     lost = {broker_id: run, **partition.lost}
-    if not isr and lost.keys() >= set(partition.replicas):
-        isr = partition.replicas
     if (isr, lost, eligible) == (partition.isr, partition.lost, partition.eligible):
         return partition
     return without_leader(partition, isr)._replace(lost=lost, eligible=eligible)
@@ -79,6 +83,7 @@ def with_recovered_log(partition: PartitionImage, broker_id: int, run: int) -> P
     """Put a former candidate into the empty ISR if it returns with its lost log. Otherwise return the same object."""
     if partition.isr or partition.leader != NO_LEADER or partition.lost.get(broker_id) != run:
         return partition
-    if broker_id not in partition.isr_incarnations:
+    is_only_replica = partition.replicas == (broker_id,)  # Its incarnation is not stored.
+    if broker_id not in partition.isr_incarnations and not is_only_replica:
         return partition  # The log was out of sync when it was lost.
     return without_leader(partition, (broker_id,))._replace(lost=EMPTY_MAP)

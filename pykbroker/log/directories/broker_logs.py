@@ -67,6 +67,7 @@ class BrokerLogs:
         shortened: Those that were shorter than a checkpoint when they were last opened.
         protected_ends: The `Log.protected_end` of logs that are not open yet.
         moves: The log directory moves in progress.
+        held_copies: The directory and the path of each future log whose source is missing (move_switch.py).
         pending_deletion: The paths that `purge` will remove.
         cordoned: The paths of the log directories that accept no new logs.
     """
@@ -85,6 +86,7 @@ class BrokerLogs:
         self._copies: list[TopicPartition] | None = []  # The copies to adopt, or None after `adopt_copies`.
         self.protected_ends: dict[TopicPartition, int] = {}
         self.moves: dict[TopicPartition, LogMove] = {}
+        self.held_copies: dict[TopicPartition, tuple[LogDir, str]] = {}
         self._preferred: dict[TopicPartition, LogDir] = {}
         self.pending_deletion: list[str] = []
         self.cordoned: frozenset[str] = frozenset()

@@ -48,6 +48,10 @@ class LogDir:
 class FailedLogDir(StartError):
     """The operating system cannot read or write a log directory."""
 
+    def __init__(self, path: str, problem: str, exit_code: int) -> None:
+        super().__init__(f"log.dirs={path}: {problem}", exit_code)
+        self.path = path
+
 
 def open_log_dir(files: Files, path: str) -> LogDir:
     """Create the directory if necessary, lock it, and read its owner. Raise StartError on failure."""
@@ -61,10 +65,7 @@ def open_log_dir(files: Files, path: str) -> LogDir:
         fix = "use a directory that this user can write to"
         if error.errno in (errno.ENOSPC, errno.EDQUOT, errno.EIO):
             fix = "fix that, or use another directory"
-        raise FailedLogDir(
-            f"log.dirs={path}: cannot be used ({error.strerror}); {fix}",
-            ExitCode.NOPERM,
-        ) from None
+        raise FailedLogDir(path, f"cannot be used ({error.strerror}); {fix}", ExitCode.NOPERM) from None
     if lock is None:
         raise StartError(
             f"log.dirs={path}: another broker uses this directory; stop it, or use another directory",
@@ -120,9 +121,7 @@ def read_meta_properties(files: Files, path: str) -> dict[str, str] | None:
     except ValueError:
         return {}
     except OSError as error:
-        raise FailedLogDir(
-            f"log.dirs={path}: {META_PROPERTIES} cannot be read ({error})", ExitCode.IOERR
-        ) from None
+        raise FailedLogDir(path, f"{META_PROPERTIES} cannot be read ({error})", ExitCode.IOERR) from None
 
 
 def format_log_dir(files: Files, path: str, cluster_id: str) -> None:

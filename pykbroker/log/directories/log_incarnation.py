@@ -24,8 +24,9 @@ began. Partition states record it, and leader election depends on it (core/contr
 A log that is in a checkpoint but not on disk was removed by hand. After an unclean shutdown, recent logs are in no
 checkpoint yet, so it is unknown whether an assigned log that is absent was ever created.
 
-A standalone broker does not number its runs. If it has several log directories, it records their number in them, so
-that it can report one that is no longer configured.
+A standalone broker numbers its runs only once it has missed a log, because from then on a disk and its empty mount point
+can take turns. Until then, its directories are those of run 0. If it has several, it records their number in them, so that
+it notices one that is no longer configured.
 """
 
 from __future__ import annotations
@@ -68,11 +69,13 @@ class RunComparison(NamedTuple):
         outdated: The logs in outdated directories, each with the run that last used its directory.
         missing: The logs that are known to be removed; other absent logs may never have existed. If None, every absent
             log counts as lost.
+        replaced: The paths of the directories that the last run did not use.
     """
 
     intact: frozenset[TopicPartition]
     outdated: Mapping[TopicPartition, int]
     missing: frozenset[TopicPartition] | None
+    replaced: tuple[str, ...]
 
 
 def read_run(files: Files, path: str) -> int:
@@ -182,15 +185,18 @@ def begin_run(
 
 
 def compare_with_last_run(
-    files: Files, directories: list[LogDir], last: LastRun, was_killed: bool = False
+    files: Files, directories: list[LogDir], last: LastRun, was_killed: bool = False, is_shared: bool = True
 ) -> RunComparison | None:
-    """Return which logs are present, or None if nothing is missing. Call this before `LogManager.identify`.
+    """Return which logs are present, or None if nothing is missing.
 
-    `was_killed` is true if the last run ended uncleanly but its incarnation continues.
+    Args:
+        was_killed: The last run ended uncleanly, but its incarnation continues.
+        is_shared: The broker is not a standalone one.
     """
     intact: set[TopicPartition] = set()
     outdated: dict[TopicPartition, int] = {}
     recorded: set[TopicPartition] = set()
+    replaced: list[str] = []
     names = {
         each.path: [name for name, is_directory in files.listdir(each.path) if is_directory]
         for each in directories
@@ -199,17 +205,21 @@ def compare_with_last_run(
     for directory in directories:
         run = read_run(files, directory.path)
         logs = _logs_in(directory.path, names[directory.path], switched)
-        if NO_RUN < run < last.run:
+        is_run_known = run != NO_RUN or not is_shared
+        is_outdated = is_run_known and run < last.run
+        if directory.is_new or is_outdated:
+            replaced.append(directory.path)
+        if is_outdated:
             outdated |= dict.fromkeys(logs, run)
             continue
         with suppress(ValueError):
             recorded |= read_offsets(files, directory.path, RECOVERY_POINTS).keys()
         intact |= {key for key, path in logs.items() if not was_killed or _has_segment(files, path)}
-    is_same = len(directories) >= last.directories and not any(directory.is_new for directory in directories)
+    is_same = len(directories) >= last.directories and not replaced
     removed = frozenset(recorded - intact)
-    if is_same and not outdated and not removed and not was_killed:
+    if is_same and not removed and not was_killed:
         return None
-    return RunComparison(frozenset(intact), outdated, removed if is_same and not outdated else None)
+    return RunComparison(frozenset(intact), outdated, removed if is_same else None, tuple(replaced))
 
 
 def _logs_in(directory: str, names: Iterable[str], switched: Container[str]) -> dict[TopicPartition, str]:

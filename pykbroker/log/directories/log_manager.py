@@ -79,6 +79,7 @@ class LogManager(BrokerLogs):
         self.has_unrecorded_loss = False  # The log incarnation has ended, but a run file does not say so yet.
         self._loaded = False
         self.failed: Sequence[FailedLogDir] = ()  # directories that were unusable at startup
+        self.replaced: Sequence[str] = ()  # the paths of the directories that the last run did not use
 
     # Startup
 
@@ -144,6 +145,11 @@ class LogManager(BrokerLogs):
         return tuple(each.path for each in self.dirs)
 
     @property
+    def suspect_paths(self) -> Sequence[str]:
+        """The directories from which logs may be missing: those that have failed or were replaced, or else all."""
+        return [*(each.path for each in self.failed), *self.replaced] or self.paths
+
+    @property
     def owned_paths(self) -> list[str]:
         """The paths of the directories whose meta.properties names `cluster_id`. `identify` rejects any other cluster."""
         cluster_id = self.cluster_id
@@ -169,10 +175,18 @@ class LogManager(BrokerLogs):
         Raises:
             StartError: A directory has another owner, or cannot be used.
         """
+        self.check_owners(broker_id, cluster_id)
+        self.claim_new_directories(broker_id, cluster_id)
+
+    def check_owners(self, broker_id: int, cluster_id: str) -> None:
+        """Do the first half of `identify`, which writes nothing."""
         for directory in self.dirs:
             check_owner(directory.path, directory.properties, broker_id, cluster_id)
             with start_errors(directory.path):
                 self._check_entries(directory)
+
+    def claim_new_directories(self, broker_id: int, cluster_id: str) -> None:
+        """Do the second half of `identify`. No later startup can tell that these directories were new."""
         for directory in self.dirs:
             if directory.properties is None:
                 data = format_meta_properties(broker_id, cluster_id)

@@ -7,8 +7,9 @@ log takes its name. So startup always finds one of three states:
     only the future log          the current log was already renamed, so the future log is complete and replaces it
     only the current log         the move has finished, or never started
 
-A future log is also alone if the current log was lost during the move, for example with its disk. It then replaces that
-log too, but may lack records. To tell the two apart, the renamed log gets the future log's ID (log_incarnation.py).
+A future log is also alone if the current log was lost during the move, for example with its disk. It may then lack
+records, and keeps its name for as long as the partition waits for the lost log (server/partitions/missing_logs.py). To tell
+the two apart, the renamed log gets the future log's ID (log_incarnation.py).
 
 A repair is a move within one directory, which only the damage marker starts again. If its old log has files to keep, that
 is renamed to -stray instead, until those files are in the new log's quarantine. A crash in between leaves them there.
@@ -21,7 +22,7 @@ from __future__ import annotations
 
 import errno
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Container
 from contextlib import ExitStack
 
 from pykbroker.base.machine.files import move_directory, wait_for_busy_files
@@ -188,10 +189,13 @@ def roll_back(dirs: LogManager, move: LogMove) -> None:
         old.clear_failure(RollbackPendingError)
 
 
-def resume(dirs: LogManager, name_of: Callable[[bytes], str | None]) -> dict[TopicPartition, LogDir]:
+def resume(
+    dirs: LogManager, name_of: Callable[[bytes], str | None], awaited: Container[TopicPartition] = ()
+) -> dict[TopicPartition, LogDir]:
     """Return the destination of each move that the last run left unfinished. Call this after `LogManager.load`.
 
     `name_of` returns a topic's name by ID. A future log whose topic is unknown is left alone, unless it is empty.
+    One that is all that is left of an `awaited` log is only recorded in `dirs.held_copies`.
     """
     unfinished: dict[TopicPartition, LogDir] = {}
     for to in dirs.dirs:
@@ -217,10 +221,19 @@ def resume(dirs: LogManager, name_of: Callable[[bytes], str | None]) -> dict[Top
                 if not was_repair:
                     unfinished[key] = to
                 continue
+            if key in awaited:
+                dirs.held_copies[key] = to, path
+                continue
             # Startup must fail if this does, or the partition would get a new, empty log.
             with start_errors(to.path), wait_for_busy_files():
-                dirs.files.rename(path, log_path(to, key))
-                dirs.files.sync_directory(to.path)  # before the renamed log is removed
-            dirs.deferred[key] = [to]
+                promote(dirs, key, to, path)
         to.future_logs.clear()
     return unfinished
+
+
+def promote(dirs: LogManager, key: TopicPartition, to: LogDir, future_path: str) -> None:
+    """Make a future log the partition's log, or raise OSError."""
+    dirs.files.rename(future_path, log_path(to, key))
+    dirs.deferred[key] = [to]
+    dirs.held_copies.pop(key, None)
+    dirs.files.sync_directory(to.path)  # before the renamed log is removed

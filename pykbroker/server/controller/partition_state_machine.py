@@ -158,7 +158,7 @@ class PartitionStateMachine:
                     (topic.name, each.index)
                     for topic in image.topics.values()
                     for each in topic.partitions
-                    if not each.isr or (len(each.replicas) > 1 and not started.isdisjoint(each.candidates))
+                    if not each.isr or not started.isdisjoint(each.candidates)
                 },
             )
             for departed in image.brokers.keys() - brokers.keys():

@@ -25,14 +25,22 @@ from pykbroker.base.partition_ids import TopicPartition
 from pykbroker.base.program_log import get_logger
 from pykbroker.config.topic_settings import TopicSettings
 from pykbroker.core.cluster.image import ClusterImage
+from pykbroker.core.controller.log_choice import log_end
 from pykbroker.core.replication.replica_commands import HostReplica
 from pykbroker.errors import ApiError
 from pykbroker.log.checkpoints import matches_topic_id
 from pykbroker.log.directories import move_switch
 from pykbroker.log.directories.log_dir import LogDir
+from pykbroker.log.directories.log_discovery import LogExtent, extent_of
 from pykbroker.log.directories.log_manager import LogManager
 from pykbroker.log.log import Log
 from pykbroker.log.recovery.loader import RecoveryNeeded
+from pykbroker.server.partitions.missing_logs import (
+    LogWithheld,
+    MissingLog,
+    describe_missing_logs,
+    find_waiting_partitions,
+)
 from wire.errors import ErrorCode
 
 logger = get_logger(__name__)
@@ -44,6 +52,7 @@ class ReplicaLogs:
     Attributes:
         unfinished_moves: The log directory moves that the last run did not finish.
         unopened: The logs that were found on disk and are not open yet. Some of them may need recovery.
+        missing: The logs that are not created, because their partitions wait for them (missing_logs.py).
         undeleted: The logs whose deletion is retried.
         has_deleted: Set when there are files to remove. Upkeep waits for this event and then replaces it.
         has_queued_recovery: Likewise, for a log that needs recovery.
@@ -56,6 +65,7 @@ class ReplicaLogs:
         self._clock = clock
         self.unfinished_moves: dict[TopicPartition, LogDir] = {}
         self.unopened: Collection[TopicPartition] = log_dirs.deferred.keys()
+        self.missing: dict[TopicPartition, MissingLog] = {}
         self.undeleted: set[TopicPartition] = set()
         self._recovery_ended = trio.Event()
         self.has_deleted = trio.Event()
@@ -67,7 +77,8 @@ class ReplicaLogs:
         """Find all logs at startup, and keep those of this broker's replicas. This may raise StartError."""
         dirs = self._log_dirs
         dirs.load()
-        self.unfinished_moves = move_switch.resume(dirs, image.topic_names.get)
+        waiting = set(find_waiting_partitions(image, self._broker_id))
+        self.unfinished_moves = move_switch.resume(dirs, image.topic_names.get, waiting)
         for name, index in list(dirs.deferred):
             partition = image.partition(name, index)
             if self._remove_if_topic_deleted(image, name, index):
@@ -83,6 +94,32 @@ class ReplicaLogs:
                 )
         if dirs.has_deleted:
             self.has_deleted.set()
+
+        if waiting:
+            logger.error("%s", describe_missing_logs(waiting, dirs.suspect_paths))
+        for key in waiting.difference(dirs.deferred):
+            self._withhold(image, key)
+
+    def _withhold(self, image: ClusterImage, key: TopicPartition) -> None:
+        extent = LogExtent()
+        if key in self._log_dirs.held_copies:
+            _, path = self._log_dirs.held_copies[key]
+            with suppress(OSError):  # An unreadable copy counts as empty.
+                extent = extent_of(self._log_dirs.files, path)
+        name, index = key
+        topic = image.topics[name]
+        end = log_end(extent.written_epoch, extent.start_offset, extent.end_offset)
+        self.missing[key] = MissingLog(topic.topic_id, topic.partitions[index].leader_epoch, end)
+
+    def _release(self, key: TopicPartition, command: HostReplica) -> None:
+        """Let a missing log be created, or be replaced by its unfinished copy. Raise LogWithheld if it is too early."""
+        dirs = self._log_dirs
+        missing = self.missing[key]
+        if not missing.is_released_by(command):
+            raise LogWithheld
+        if key in dirs.held_copies and command.topic_id == missing.topic_id:
+            move_switch.promote(dirs, key, *dirs.held_copies[key])
+        del self.missing[key]
 
     def _remove_if_topic_deleted(self, image: ClusterImage, name: str, index: int) -> bool:
         """Remove the log and return True if its topic was deleted while this broker was down.
@@ -105,7 +142,12 @@ class ReplicaLogs:
         return False
 
     def open(self, command: HostReplica, settings: TopicSettings) -> Log:
-        """Return the replica's log, creating it if necessary, or raise OSError. That may be `RecoveryNeeded`."""
+        """Return the replica's log, creating it if necessary.
+
+        Raises:
+            OSError: That may be `RecoveryNeeded`.
+            LogWithheld: A later command may get a log.
+        """
         try:
             return self._open(command, settings)
         except RecoveryNeeded:
@@ -130,6 +172,8 @@ class ReplicaLogs:
         key = (command.topic, command.partition.index)
         now_ms = self._clock.now_ms()
         self._finish_deletion(key)
+        if key in self.missing:
+            self._release(key, command)
         log = dirs.get(*key)
         if key in dirs.deferred:
             log = dirs.open_deferred(key, settings, now_ms)

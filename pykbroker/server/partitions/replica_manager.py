@@ -8,7 +8,8 @@ failed, and every use of it gets KAFKA_STORAGE_ERROR until `retry_failed` opens 
 Logs are opened lazily. A follower needs an open log, but a leader does not until it gets a request. So the command for
 a log that existed at startup, or for a new one, is *deferred* until the partition is first looked up. Iteration yields
 only the open partitions, and `open_deferred` opens the others. The command for a log that needs recovery is deferred
-too, until a worker thread has recovered it and `end_recovery` is called.
+too, until a worker thread has recovered it and `end_recovery` is called. So is the command for a missing log, until
+a later one allows a new log (missing_logs.py).
 
 A lookup by name or by topic ID takes two dictionary lookups and allocates no key. Periodic work on the
 logs is in server/upkeep.
@@ -58,6 +59,7 @@ from pykbroker.server.partitions.cold_reads import ColdDataLoader
 from pykbroker.server.partitions.damaged_replicas import DamagedReplicas
 from pykbroker.server.partitions.flush_backlog import FlushBacklogs
 from pykbroker.server.partitions.log_flusher import LogFlusher
+from pykbroker.server.partitions.missing_logs import LogWithheld
 from pykbroker.server.partitions.offset_lookups import TimestampSearcher
 from pykbroker.server.partitions.partition import Partition
 from pykbroker.server.partitions.partition_settings import PartitionSettings
@@ -396,7 +398,7 @@ class ReplicaManager:
         settings = self.settings.for_topic(name)
         try:
             log = self.logs.open(command, settings)
-        except RecoveryNeeded:
+        except (RecoveryNeeded, LogWithheld):
             self._deferred.setdefault(name, {})[image.index] = command
             return
         except OSError as error:
@@ -465,11 +467,13 @@ class ReplicaManager:
             self.failed_log_dirs.on_flushes_hanging(path)
 
     def log_ends(self, keys: Iterable[TopicPartition]) -> dict[TopicPartition, tuple[int, int]]:
-        """Return the last record's leader epoch and the log end offset of each of these logs that can be opened."""
+        """Return the last record's leader epoch and the log end offset of each of these logs, unless it has failed."""
         ends = {}
         for key in keys:
             with suppress(ApiError):
                 ends[key] = self.partition(*key).last_epoch_and_offset
+            if key in self.logs.missing:
+                ends[key] = self.logs.missing[key].end
         return ends
 
     def leader_and_isr_error(self, topic: str, index: int) -> ErrorCode | None:

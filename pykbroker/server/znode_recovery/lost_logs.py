@@ -3,11 +3,12 @@
 It cannot do so later, because any controller may elect a registered broker. log/directories/log_incarnation.py detects which
 logs are missing, and core/controller/partitions_without_logs.py decides the new states. If nothing is lost, this costs a
 startup one write to the store and one to each log directory. After an unclean shutdown it also reads each topic's znode.
+A standalone broker writes nothing unless it has once missed a log.
 """
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Mapping
 from contextlib import suppress
 from typing import NamedTuple
 
@@ -18,17 +19,17 @@ from pykbroker.core.cluster import znodes
 from pykbroker.core.cluster.image import BrokerImage, PartitionImage
 from pykbroker.core.controller.leader_election import incarnations_of
 from pykbroker.core.controller.partitions_without_logs import (
-    has_had_leader,
+    awaits_lost_log,
     with_recovered_log,
     without_incarnation,
     without_log,
 )
-from pykbroker.errors import ExitCode, StartError
 from pykbroker.log.directories import log_incarnation
-from pykbroker.log.directories.log_dir import FailedLogDir, start_errors
-from pykbroker.log.directories.log_incarnation import LastRun, RunComparison
+from pykbroker.log.directories.log_dir import start_errors
+from pykbroker.log.directories.log_incarnation import NO_RUN, LastRun, RunComparison
 from pykbroker.log.directories.log_manager import LogManager
 from pykbroker.server.cluster.broker_registration import already_registered
+from pykbroker.server.cluster.broker_stores import BrokerStore
 from pykbroker.server.cluster.cluster_writer import pack_transactions
 from pykbroker.server.cluster.image_loading import children, state_write, stored_partitions
 from pykbroker.server.cluster.pipelined import map_concurrently
@@ -53,44 +54,55 @@ class NewRun(NamedTuple):
 
 
 async def begin_run(
-    store: Store,
+    metadata_store: BrokerStore,
     broker_id: int,
     log_dirs: LogManager,
-    is_shared: bool,
     unclean_shutdown: bool,
     registered: ReadBrokers,
     is_restored: bool = False,
 ) -> NewRun:
-    """Leave the ISRs of lost logs, and start a new run. Call this before registering, and `record_run` afterwards.
+    """Leave the ISRs of lost logs, and start a new run.
+
+    Call this before registering. If the metadata store is shared, call `record_run` afterwards.
 
     Args:
-        is_shared: Other brokers use the same metadata store.
         is_restored: The cluster was restored from backups. Metadata recovery then decides the ISRs from the logs.
 
     Raises:
-        StartError: The broker ID is in use, or the only replica of a partition is in a failed log directory.
+        StartError: The broker ID is in use, or a log directory is unreadable.
     """
+    store = metadata_store.store
+    is_shared = metadata_store.is_shared
+    files = log_dirs.files
+    dirs = log_dirs.dirs
+    if not is_shared and not await children(store, znodes.BROKER_TOPICS):
+        return NewRun(None)
     stat = await store.exists(znodes.broker_path(broker_id))
     if stat is not None and stat.ephemeral_owner not in (0, store.session_id):
         raise already_registered(broker_id)  # The logs that this process lacks say nothing about the other's.
-    if is_shared:
-        last = await last_run(store, broker_id)
-    else:
-        last = LastRun(directories=log_incarnation.read_directory_count(log_dirs.files, log_dirs.dirs))
-    files = log_dirs.files
-    dirs = log_dirs.dirs
+
+    last = await last_run(store, broker_id)
+    if not is_shared and last.run == NO_RUN:
+        last = LastRun(directories=log_incarnation.read_directory_count(files, dirs))
     with start_errors(dirs[0].path):
-        lives_on = log_incarnation.incarnation_continues(files, dirs, unclean_shutdown)
+        lives_on = is_shared and log_incarnation.incarnation_continues(files, dirs, unclean_shutdown)
         found = log_incarnation.compare_with_last_run(
-            files, dirs, last, unclean_shutdown and lives_on and is_shared
+            files, dirs, last, unclean_shutdown and lives_on, is_shared
         )
+    has_lost_logs = False
     if found is not None and not is_restored:
-        await LostLogHandler(store, broker_id, last.run, found, registered, log_dirs.failed).run()
-    if not is_shared:
-        return NewRun(None)
-    run = next_run(log_dirs, last, lives_on)
-    log_dirs.has_unrecorded_loss = run.number is None and not lives_on
-    return run
+        log_dirs.replaced = found.replaced
+        metadata_store.make_durable()  # The new run erases the evidence in the log directories.
+        has_lost_logs = await LostLogHandler(store, broker_id, last.run, found, registered).run()
+
+    if is_shared:
+        run = next_run(log_dirs, last, lives_on)
+        log_dirs.has_unrecorded_loss = run.number is None and not lives_on
+        return run
+    if has_lost_logs or last.run != NO_RUN:
+        # Like its other runs, this one keeps the incarnation: there is no other replica to compare with.
+        await record_run(store, broker_id, next_run(log_dirs, last, keeps_incarnation=True))
+    return NewRun(None)
 
 
 def next_run(log_dirs: LogManager, last: LastRun, keeps_incarnation: bool) -> NewRun:
@@ -116,7 +128,8 @@ async def last_run(store: Store, broker_id: int) -> LastRun:
 async def record_run(store: Store, broker_id: int, new_run: NewRun) -> None:
     """Record the run in the store as the broker's latest.
 
-    This must follow the registration. If that is rejected, the broker ID belongs to another process with its own logs.
+    In a shared store, this must follow the registration. If that is rejected, the broker ID belongs to another process with
+    its own logs.
     """
     if new_run.number is None:
         return
@@ -138,7 +151,6 @@ class LostLogHandler:
     Args:
         last_run: The number of this broker's last run.
         found: The logs that it has.
-        failed: The log directories that are unusable.
     """
 
     def __init__(
@@ -148,27 +160,26 @@ class LostLogHandler:
         last_run: int,
         found: RunComparison,
         registered: ReadBrokers,
-        failed: Sequence[FailedLogDir] = (),
     ) -> None:
-        self._failed = failed
         self._registered = registered
         self._store = store
         self._broker_id = broker_id
         self._last_run = last_run
         self._found = found
-        # The affected partitions, by outcome: the broker left the ISR, there is no leader, or the records are lost.
+        # The affected partitions: those with other candidates, and those that wait for the log.
         self._left: set[TopicPartition] = set()
-        self._leaderless: set[TopicPartition] = set()
-        self._emptied: set[TopicPartition] = set()
+        self._waiting: set[TopicPartition] = set()
 
-    async def run(self) -> None:
+    async def run(self) -> bool:
+        """Return whether a partition waits for a log of this broker."""
         while True:
             try:
                 await self._update_states()
             except (BadVersion, ConnectionLoss, MultiError) as error:
                 logger.debug("Retrying the ISR updates after a conflict or a lost connection: %s", error)
                 continue  # The retry does not change the states that were already written.
-            return self._log_outcome()
+            self._log_outcome()
+            return bool(self._waiting)
 
     async def _update_states(self) -> None:
         names = await children(self._store, znodes.BROKER_TOPICS)
@@ -186,12 +197,6 @@ class LostLogHandler:
             )
 
         await map_concurrently(names, plan_topic, MAX_CONCURRENT_TOPICS)
-        if self._failed and self._emptied:
-            raise StartError(
-                f"{self._failed[0]}. It has the only replicas of {len(self._emptied)} partitions"
-                f" ({format_partitions(self._emptied)}); to give them up, remove that directory from log.dirs",
-                ExitCode.NOPERM,
-            )
         for steps in pack_transactions(groups):
             await self._store.multi(steps)
 
@@ -225,10 +230,8 @@ class LostLogHandler:
                 logger.info("The log of %s-%d, which was the last in-sync replica, is available again", *key)
                 return found
         new = without_log(partition, self._broker_id, self._last_run, incarnations_of(live))
-        if partition.candidates == (self._broker_id,) and not new.candidates:
-            self._leaderless.add(key)
-        elif has_had_leader(new) and new.lost.keys() | {self._broker_id} >= set(new.replicas):
-            self._emptied.add(key)
+        if awaits_lost_log(new, self._broker_id):
+            self._waiting.add(key)  # Every startup logs these when it loads the logs.
         elif new is not partition:
             self._left.add(key)
         return new
@@ -240,21 +243,6 @@ class LostLogHandler:
                 " other replicas (%s)",
                 len(self._left),
                 format_partitions(self._left),
-            )
-        if self._leaderless:
-            logger.warning(
-                "%d partitions have no leader: this broker was their only in-sync replica, and its logs are missing from"
-                " log.dirs or older than its last run (%s). If the current disk is not mounted, mount it and restart this"
-                " broker. Otherwise start the other replicas, and see `pykbroker manual failures` if they stay offline",
-                len(self._leaderless),
-                format_partitions(self._leaderless),
-            )
-        if self._emptied:
-            logger.error(
-                "The logs of %d partitions are lost or outdated, and no other broker has them; continuing with the remaining"
-                " records (%s). If a disk is not mounted, stop this broker and mount it",
-                len(self._emptied),
-                format_partitions(self._emptied),
             )
 
 

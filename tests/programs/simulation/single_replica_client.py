@@ -1,8 +1,8 @@
 """A producer for a topic with replication factor 1, which is the brokers' default.
 
-No other broker can lead these partitions, so each must accept writes again whatever its broker has lost. Acknowledged
-records must survive. After a fault has destroyed data, only those of the broker's current log incarnation must
-(core/controller/leader_election.py).
+No other broker can lead these partitions, so each must accept writes again whatever its broker has lost. That may
+take an unclean election only if a fault has destroyed data. Acknowledged records must survive. After such a fault,
+only those of the broker's current log incarnation must (core/controller/leader_election.py).
 """
 
 from __future__ import annotations
@@ -14,6 +14,7 @@ import trio
 from tests.programs.simulation.commit_check import log_incarnations
 from tests.programs.simulation.retrying_client import PAUSE_S, RetryingClient
 from tests.programs.simulation.run_context import SINGLE_REPLICA_TOPIC, InvariantViolation, RunContext
+from wire.messages.elect_leaders import TopicPartitions
 from wire.messages.produce import PartitionProduceData, TopicProduceData
 from wire.records.record import Record, build_batch
 
@@ -56,12 +57,25 @@ class SingleReplicaProducer(RetryingClient):
         """Return how often the only replica was removed with one log directory, which does not end the incarnation."""
         return self._context.removed_logs[f"{SINGLE_REPLICA_TOPIC}-{self._index}"]
 
+    async def _accept_loss(self) -> None:
+        """Run the unclean election that the manual prescribes, if the partition waits for a lost log."""
+        for broker in list(self._cluster.brokers.values()):
+            image = broker.metadata.image
+            partition = image.partition(SINGLE_REPLICA_TOPIC, self._index)
+            if image.controller_id == broker.id and partition is not None and not partition.isr:
+                rows = [TopicPartitions(topic=SINGLE_REPLICA_TOPIC, partitions=[self._index])]
+                await self.request(
+                    broker.id, "ElectLeaders", 2, election_type=1, topic_partitions=rows, timeout_ms=4_000
+                )
+
     async def finish(self) -> None:
         """Check that the partition accepts writes, and has the acknowledged records."""
         # The leader epoch can go back after a restore of the metadata together with a lost disk.
         self._epoch = -1
         with trio.move_on_after(END_S):
-            while (incarnation := await self._write()) is None:  # noqa: ASYNC110 - it sends requests
+            while (incarnation := await self._write()) is None:
+                if self._context.has_destroyed_data:
+                    await self._accept_loss()
                 await trio.sleep(PAUSE_S)
             if self._context.has_destroyed_data:
                 missing = self._acknowledged.get((incarnation, self._removals()), set())

@@ -119,21 +119,27 @@ async def lose_and_return_last_in_sync_replica(cluster: Cluster) -> None:
 
 
 @on_cluster(UNLIMITED_RETENTION, brokers=0)
-async def test_unclean_election_chooses_the_log_that_has_returned(cluster: Cluster) -> None:
-    await lose_and_return_last_in_sync_replica(cluster)
+async def test_unclean_election_continues_with_the_unfinished_copy(cluster: Cluster) -> None:
+    await fill(cluster, replicas=1)
+    disks = await move_log_of_broker_0(cluster)
+    disk = [each for each in disks if each.exists(f"{SOURCE}/t-0")][-1]
+    cluster.kill_all()
+    move_directory(disk, SOURCE, "/lost")
+    cluster.host(0).kill(disk)
+    await cluster.start(0)
+    assert cluster.partition("t", known_by=0).leader == -1
+
     await elect_leader(cluster, "t", unclean=True)
+    assert await cluster.consume("t") == VALUES
+
+
+@on_cluster(UNLIMITED_RETENTION, brokers=0)
+async def test_partition_recovers_when_the_disk_of_its_last_in_sync_replica_returns(cluster: Cluster) -> None:
+    await lose_and_return_last_in_sync_replica(cluster)
     await cluster.wait_until_in_sync("t")
     assert await cluster.consume("t") == [*VALUES, b"only on broker 0"]
 
 
-@pytest.mark.xfail(strict=True, reason="the copy counts as intact in the next run, and hides the real log")
-@on_cluster(UNLIMITED_RETENTION, brokers=0)
-async def test_last_in_sync_replica_leads_when_its_disk_returns(cluster: Cluster) -> None:
-    await lose_and_return_last_in_sync_replica(cluster)
-    assert cluster.partition("t", known_by=0).leader == 0
-
-
-@pytest.mark.xfail(strict=True, reason="the copy has the later leader epoch, so the real log becomes a stray")
 @on_cluster(UNLIMITED_RETENTION, brokers=0)
 async def test_unfinished_copy_does_not_displace_an_only_replica_that_returns(cluster: Cluster) -> None:
     await fill(cluster, replicas=1)
@@ -142,7 +148,8 @@ async def test_unfinished_copy_does_not_displace_an_only_replica_that_returns(cl
     move_directory(disk, SOURCE, "/unmounted")
     cluster.host(0).kill(disk)
     await cluster.start(0)
-    await cluster.produce("t", b"written to the mount point")
+    await trio.sleep(60)
+    assert cluster.partition("t", known_by=0).leader == -1
     await cluster.stop(0)
 
     mount_source_again(cluster)

@@ -115,7 +115,7 @@ async def test_broker_that_lost_one_log_dir_leads_only_its_intact_logs(cluster: 
 
 
 @on_cluster(brokers=0)
-async def test_broker_starts_without_a_read_only_log_dir_unless_it_holds_only_replicas(
+async def test_broker_starts_without_a_read_only_log_dir(
     cluster: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     cluster.paths = DataPaths(("/one/log", "/two/log"), "/data/zk")
@@ -139,9 +139,11 @@ async def test_broker_starts_without_a_read_only_log_dir_unless_it_holds_only_re
         patch.setattr(
             disk, "lock", lambda path: raise_read_only(path) if path.startswith("/one") else lock(path)
         )
-        with pytest.raises(ExceptionGroup) as failure:
-            await cluster.new_broker(0).run(lambda: None)
-        assert failure.group_contains(StartError, match="It has the only replicas of . partitions")
+        await cluster.start(0)
+        for topic in ("t", "u"):
+            await cluster.wait_until_in_sync(topic)
+        assert state(cluster, "alone").leader == -1
+        await cluster.stop(0)
     # The directory is writable again.
     await cluster.start(0)
     for topic in ("t", "u", "alone"):
@@ -278,12 +280,15 @@ async def test_truncation_of_committed_records_is_logged_and_backed_up(
 
 
 @on_cluster()
-async def test_topic_restarts_empty_if_all_disks_are_lost(cluster: Cluster) -> None:
+async def test_unclean_election_restarts_a_topic_whose_disks_are_all_lost(cluster: Cluster) -> None:
     await create_filled_topic(cluster)
     cluster.kill_all()
     for each in range(3):
         replace_disk(cluster, each)
         await cluster.start(each)
+    await trio.sleep(60)
+    assert state(cluster).leader == -1
+    await elect_unclean(cluster)
     await cluster.wait_until_in_sync("t")
     assert await cluster.consume("t") == []
     await cluster.produce("t", b"new")
@@ -308,6 +313,9 @@ async def test_newest_backup_wins_if_all_disks_are_restored(cluster: Cluster) ->
     for each, disk in copies.items():
         replace_disk(cluster, each, disk)
         await cluster.start(each)
+    await trio.sleep(60)
+    assert state(cluster).leader == -1
+    await elect_unclean(cluster)
     await cluster.wait_until_in_sync("t")
     assert await cluster.consume("t") == [b"1", b"0", b"2"]
 
@@ -336,7 +344,7 @@ async def test_duplicate_broker_id_does_not_invalidate_the_first_brokers_logs(cl
 
 
 @in_world()
-async def test_single_replica_restarts_empty_at_once_and_logs_an_error(
+async def test_single_replica_logs_an_error_and_waits_for_an_unclean_election(
     world: MemoryWorld, caplog: pytest.LogCaptureFixture
 ) -> None:
     async with Cluster.running(world) as cluster:
@@ -345,9 +353,12 @@ async def test_single_replica_restarts_empty_at_once_and_logs_an_error(
         cluster.kill(holder)
         replace_disk(cluster, holder)
         await cluster.start(holder)
+        await trio.sleep(60)
+        assert state(cluster).leader == -1
+        await elect_unclean(cluster)
         await cluster.produce("t", b"new")
         assert await cluster.consume("t") == [b"new"]
-    assert [row.levelname for row in caplog.records if "t-0" in row.message] == ["ERROR"]
+    assert [row.levelname for row in caplog.records if "t-0" in row.message] == ["ERROR", "WARNING"]
 
 
 @on_cluster(brokers=0)
@@ -374,8 +385,9 @@ async def test_standalone_broker_logs_a_missing_log_dir(
     for paths in (("/data/one",), ("/data/one",), ("/data/one", "/data/two")):
         await cluster.stop(0)
         cluster.paths = DataPaths(paths, "/data/zk")
+        caplog.clear()
         await cluster.start(0)
-        assert reported_partitions() == [f"{lost}-0"]
+        assert reported_partitions() == ([f"{lost}-0"] if len(paths) == 1 else [])
         assert await cluster.consume(kept) == VALUES
     assert await cluster.consume(lost) == VALUES
 
@@ -391,7 +403,7 @@ async def test_standalone_broker_logs_lost_logs(world: MemoryWorld, caplog: pyte
         kept = {path: data for path, data in disk.contents().items() if path.startswith("/data/zk")}
         replace_disk(cluster, 0, MemoryDisk.from_contents(kept))
         await cluster.start(0)
-        await cluster.produce("t", b"new")
+        assert state(cluster).leader == -1
     assert [row.levelname for row in caplog.records if "t-0" in row.message] == ["ERROR"]
 
 

@@ -67,13 +67,24 @@ def test_out_of_sync_replica_does_not_join_the_isr_when_its_disk_returns() -> No
     assert with_recovered_log(waiting, 3, 4) is waiting
 
 
-def test_all_replicas_return_to_the_isr_if_all_lost_their_logs() -> None:
+def test_partition_waits_even_if_all_replicas_lost_their_logs() -> None:
     state = PARTITION._replace(isr=(1,))
     for broker in (1, 2, 3):
         state = without_log(state, broker, 7, {})
-    assert (state.leader, state.isr) == (-1, (1, 2, 3))
+    assert (state.leader, state.isr) == (-1, ())
+    assert not awaits_comparison(state, {1: 1, 2: 1, 3: 1})
+    assert awaits_comparison(state, {1: 1, 2: 1, 3: 1}, unclean=True)
+    assert with_recovered_log(state, 1, 7).isr == (1,)
 
 
-def test_single_replica_and_never_led_partitions_are_unchanged() -> None:
-    for same in (PARTITION._replace(isr=(1,), replicas=(1,)), PARTITION._replace(leader=-1, leader_epoch=0)):
-        assert without_log(same, 1, 7, {}) is same
+def test_only_replica_leaves_the_isr_until_its_log_returns() -> None:
+    waiting = without_log(PartitionImage(0, 1, 5, (1,), (1,)), 1, 7, {})
+    assert (waiting.leader, waiting.isr, waiting.lost) == (-1, (), {1: 7})
+    assert elect_leader(waiting, {1: 1}) is waiting
+    assert with_recovered_log(waiting, 1, 6) is waiting
+    assert elect_leader(with_recovered_log(waiting, 1, 7), {1: 1}).leader == 1
+
+
+def test_partition_that_never_had_a_leader_is_unchanged() -> None:
+    new = PARTITION._replace(leader=-1, leader_epoch=0)
+    assert without_log(new, 1, 7, {}) is new

@@ -35,8 +35,8 @@ def test_outdated_and_missing_directories_are_detected() -> None:
     disk = MemoryDisk()
     old, current = directory(disk, "/a", "t-0", run=6), directory(disk, "/b", "t-1", run=7)
     found = log_incarnation.compare_with_last_run(disk, [old, current], LastRun(7, 2))
-    assert found == ({("t", 1)}, {("t", 0): 6}, None)
-    assert log_incarnation.compare_with_last_run(disk, [current], LastRun(7, 2)) == ({("t", 1)}, {}, None)
+    assert found == ({("t", 1)}, {("t", 0): 6}, None, ("/a",))
+    assert log_incarnation.compare_with_last_run(disk, [current], LastRun(7, 2)) == ({("t", 1)}, {}, None, ())
 
 
 def test_log_listed_in_a_checkpoint_but_absent_is_reported_missing() -> None:
@@ -69,7 +69,12 @@ def test_future_log_is_intact_only_if_its_move_has_renamed_the_old_log(old_logs,
 def test_future_log_does_not_make_an_outdated_log_intact() -> None:
     disk = MemoryDisk()
     dirs = [directory(disk, "/a", "t-0", run=6), directory(disk, "/b", "t-0.abcd-future", run=7)]
-    assert log_incarnation.compare_with_last_run(disk, dirs, LastRun(7, 2)) == (set(), {("t", 0): 6}, None)
+    assert log_incarnation.compare_with_last_run(disk, dirs, LastRun(7, 2)) == (
+        set(),
+        {("t", 0): 6},
+        None,
+        ("/a",),
+    )
 
 
 def test_directory_without_a_run_number_is_intact() -> None:

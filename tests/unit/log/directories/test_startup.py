@@ -272,7 +272,7 @@ def test_log_without_segments_is_missing_after_a_kill(disk: MemoryDisk) -> None:
     found = log_incarnation.compare_with_last_run(
         disk, directories, log_incarnation.LastRun(), was_killed=True
     )
-    assert found == ({("t", 1)}, {}, {KEY})
+    assert found == ({("t", 1)}, {}, {KEY}, ())
 
 
 @pytest.mark.parametrize("first", ["usable", "missing", "read-only"])

@@ -1,0 +1,181 @@
+"""A partition whose last copy is on a disk that is not mounted stays offline, and returns with that disk."""
+
+from __future__ import annotations
+
+import pytest
+import trio
+
+from pykbroker.base.machine.files import move_directory
+from pykbroker.config.paths import DataPaths
+from pykbroker.log.directories.log_manager import LogManager
+from pykbroker.metrics.health import cluster_problems
+from pykbroker.server.znode_recovery.lost_logs import LostLogHandler
+from tests.support.world.admin import elect_leader
+from tests.support.world.cluster import UNLIMITED_RETENTION, Cluster
+from tests.support.world.decorators import on_cluster
+
+FIRST, SECOND = "/one/log", "/two/log"
+VALUES = [b"%d" % number for number in range(10)]
+
+in_both_modes = pytest.mark.parametrize("is_standalone", [True, False], ids=["standalone", "cluster"])
+
+
+async def fill(cluster: Cluster, is_standalone: bool = False, replicas: int = 1) -> None:
+    """Put the topic "kept" into the first directory of each broker, and "t" into the second."""
+    if is_standalone:
+        cluster.settings = dict(UNLIMITED_RETENTION)
+    cluster.paths = DataPaths((FIRST, SECOND), "/data/zk")
+    await cluster.start(*range(replicas))
+    for topic in ("kept", "t"):
+        await cluster.create_topic(topic, replicas=replicas)
+        await cluster.produce(topic, *VALUES)
+        await cluster.wait_until_in_sync(topic)
+    assert cluster.host(0).disk.exists(f"{SECOND}/t-0")
+
+
+def toggle_mount(cluster: Cluster, broker_id: int = 0) -> None:
+    """Unmount the second disk, or mount it again. The mount point keeps what was written to it."""
+    disk = cluster.host(broker_id).disk
+    move_directory(disk, SECOND, "/swapped")
+    if disk.exists("/hidden"):
+        move_directory(disk, "/hidden", SECOND)
+    move_directory(disk, "/swapped", "/hidden")
+
+
+async def assert_offline_without_a_log(cluster: Cluster) -> None:
+    await trio.sleep(60)
+    assert cluster.partition("t", known_by=0).leader == -1
+    assert not any(cluster.host(0).disk.exists(f"{path}/t-0") for path in (FIRST, SECOND))
+    assert await cluster.consume("kept") == VALUES
+
+
+@in_both_modes
+@pytest.mark.parametrize("is_killed", [False, True], ids=["stopped", "killed"])
+@on_cluster(UNLIMITED_RETENTION, brokers=0)
+async def test_only_replica_waits_each_time_that_its_disk_is_missing(
+    cluster: Cluster, is_standalone: bool, is_killed: bool
+) -> None:
+    async def restart(toggles_mount: bool) -> None:
+        if is_killed:
+            cluster.kill(0)
+        else:
+            await cluster.stop(0)
+        if toggles_mount:
+            toggle_mount(cluster)
+        await cluster.start(0)
+
+    await fill(cluster, is_standalone)
+    for _ in range(2):
+        await restart(toggles_mount=True)
+        await assert_offline_without_a_log(cluster)
+        await restart(toggles_mount=False)
+        await assert_offline_without_a_log(cluster)
+        await restart(toggles_mount=True)
+        assert await cluster.consume("t") == VALUES
+
+
+@in_both_modes
+@on_cluster(UNLIMITED_RETENTION, brokers=0)
+async def test_health_names_the_directory_and_the_command_that_accepts_the_loss(
+    cluster: Cluster, is_standalone: bool
+) -> None:
+    await fill(cluster, is_standalone)
+    await cluster.stop(0)
+    toggle_mount(cluster)
+    await cluster.start(0)
+    (problem,) = (each for each in await cluster_problems(cluster.brokers[0]) if SECOND in each)
+    assert "t-0" in problem
+    assert FIRST not in problem
+    assert "--election-type unclean" in problem
+
+    await elect_leader(cluster, "t", unclean=True)
+    assert await cluster.produce("t", b"new") == 0
+    assert await cluster_problems(cluster.brokers[0]) == []
+    await cluster.stop(0)
+    await cluster.start(0)
+    assert await cluster.consume("t") == [b"new"]
+
+
+@in_both_modes
+@on_cluster(UNLIMITED_RETENTION, brokers=0)
+async def test_disk_that_returns_after_the_election_does_not_replace_the_new_log(
+    cluster: Cluster, is_standalone: bool
+) -> None:
+    await fill(cluster, is_standalone)
+    await cluster.stop(0)
+    toggle_mount(cluster)
+    await cluster.start(0)
+    await assert_offline_without_a_log(cluster)
+    await elect_leader(cluster, "t", unclean=True)
+    await cluster.produce("t", b"on the mount point")
+    assert cluster.host(0).disk.exists(f"{SECOND}/t-0")
+
+    await cluster.stop(0)
+    toggle_mount(cluster)
+    await cluster.start(0)
+    await trio.sleep(60)
+    assert cluster.partition("t", known_by=0).leader == -1
+
+
+@in_both_modes
+@on_cluster(UNLIMITED_RETENTION, brokers=0)
+async def test_deleted_topic_can_be_created_again_while_its_disk_is_missing(
+    cluster: Cluster, is_standalone: bool
+) -> None:
+    await fill(cluster, is_standalone)
+    await cluster.stop(0)
+    toggle_mount(cluster)
+    await cluster.start(0)
+    await cluster.delete_topic("t")
+    await trio.sleep(10)
+    await cluster.create_topic("t", replicas=1)
+    await cluster.produce("t", b"new")
+    assert await cluster.consume("t") == [b"new"]
+
+
+@in_both_modes
+@pytest.mark.parametrize(("owner", "step"), [(LostLogHandler, "run"), (LogManager, "load")])
+@on_cluster(UNLIMITED_RETENTION, brokers=0)
+async def test_interrupted_startup_does_not_hide_the_missing_disk(
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch, is_standalone: bool, owner: type, step: str
+) -> None:
+    def interrupt(_: object) -> None:
+        raise KeyError(step)
+
+    await fill(cluster, is_standalone)
+    await cluster.stop(0)
+    toggle_mount(cluster)
+    with monkeypatch.context() as patch:
+        patch.setattr(owner, step, interrupt)
+        with pytest.RaisesGroup(KeyError, flatten_subgroups=True, allow_unwrapped=True):
+            await cluster.new_broker(0).run(lambda: None)
+    await cluster.start(0)
+    await assert_offline_without_a_log(cluster)
+
+    await cluster.stop(0)
+    toggle_mount(cluster)
+    await cluster.start(0)
+    assert await cluster.consume("t") == VALUES
+
+
+@on_cluster(UNLIMITED_RETENTION, brokers=0)
+async def test_replicated_partition_waits_if_every_broker_starts_without_its_disk(cluster: Cluster) -> None:
+    await fill(cluster, replicas=3)
+    for _ in range(2):
+        cluster.kill_all()
+        for broker_id in range(3):
+            toggle_mount(cluster, broker_id)
+        await cluster.start(0, 1, 2)
+        await trio.sleep(60)
+    await cluster.wait_until_in_sync("t")
+    assert await cluster.consume("t") == VALUES
+
+
+@on_cluster(UNLIMITED_RETENTION, brokers=0)
+async def test_only_replica_continues_empty_if_unclean_elections_are_enabled(cluster: Cluster) -> None:
+    cluster.settings["unclean.leader.election.enable"] = "true"
+    await fill(cluster)
+    await cluster.stop(0)
+    toggle_mount(cluster)
+    await cluster.start(0)
+    assert await cluster.produce("t", b"new") == 0
