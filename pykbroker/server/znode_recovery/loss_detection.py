@@ -192,11 +192,15 @@ class MetadataRecovery:
             return doubt
         found_id = await self._stored_cluster_id()
         if found_id in (None, cluster_id):  # With another cluster's ID, startup fails anyway.
-            from pykbroker.server.znode_recovery.wrong_store import check_same_store  # noqa: PLC0415
+            from pykbroker.server.znode_recovery import wrong_store  # noqa: PLC0415
 
             if found_id is None:
                 await self._store.check_chroot(cluster_id)
-            check_same_store(await self._latest_copy(), self._store.servers, self._store.quorum is not None)
+            copy = await self._latest_copy()
+            wrong_store.check_same_store(copy, self._store.servers, self._store.quorum is not None)
+            if found_id is None and not self._store.is_shared:
+                new_paths = [each.path for each in self._log_dirs.dirs if each.is_new]
+                wrong_store.check_no_disk_is_missing(copy, new_paths)
         return doubt
 
     async def _stored_cluster_id(self) -> str | None:

@@ -3,9 +3,14 @@
 Metadata recovery is safe only in the store where the metadata used to be. In another store, the broker would fork its
 cluster: it would lead partitions that others lead in the original, and on its return the records that it had acknowledged
 would count as the latest. So startup fails instead. An operator who does want the new store runs `pykbroker recover`.
+
+A standalone broker would fork too if the disk with its metadata and some of its logs is not mounted. The operator
+gives that disk up by removing it from `log.dirs`.
 """
 
 from __future__ import annotations
+
+from collections.abc import Sequence
 
 from pykbroker.config.image_variables import LOOPBACK
 from pykbroker.core.cluster.znodes import CONTROLLER_EPOCH
@@ -48,6 +53,16 @@ def check_same_store(copy: MetadataCopy, servers: str, is_quorum: bool = False) 
         " and --zookeeper to rebuild it here",
         ExitCode.CONFIG,
     )
+
+
+def check_no_disk_is_missing(copy: MetadataCopy, new_paths: Sequence[str]) -> None:
+    """Raise StartError if a standalone broker has lost a log directory together with its topics or configs."""
+    if new_paths and copy.znodes.keys() - {CONTROLLER_EPOCH}:
+        raise StartError(
+            f"log.dirs={','.join(new_paths)}: is empty, and the metadata is missing too; if a disk is not mounted, mount"
+            " it. To give up its records, remove it from log.dirs, and empty it before you add it again",
+            ExitCode.CONFIG,
+        )
 
 
 def is_different_store(copy: MetadataCopy, servers: str) -> bool:

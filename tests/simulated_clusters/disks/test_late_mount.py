@@ -7,6 +7,7 @@ import trio
 
 from pykbroker.base.machine.files import move_directory
 from pykbroker.config.paths import DataPaths
+from pykbroker.errors import StartError
 from pykbroker.log.directories.log_manager import LogManager
 from pykbroker.metrics.health import cluster_problems
 from pykbroker.server.znode_recovery.lost_logs import LostLogHandler
@@ -20,11 +21,13 @@ VALUES = [b"%d" % number for number in range(10)]
 in_both_modes = pytest.mark.parametrize("is_standalone", [True, False], ids=["standalone", "cluster"])
 
 
-async def fill(cluster: Cluster, is_standalone: bool = False, replicas: int = 1) -> None:
+async def fill(
+    cluster: Cluster, is_standalone: bool = False, replicas: int = 1, metadata_path: str = "/data/zk"
+) -> None:
     """Put the topic "kept" into the first directory of each broker, and "t" into the second."""
     if is_standalone:
         cluster.settings = dict(UNLIMITED_RETENTION)
-    cluster.paths = DataPaths((FIRST, SECOND), "/data/zk")
+    cluster.paths = DataPaths((FIRST, SECOND), metadata_path)
     await cluster.start(*range(replicas))
     for topic in ("kept", "t"):
         await cluster.create_topic(topic, replicas=replicas)
@@ -156,6 +159,27 @@ async def test_interrupted_startup_does_not_hide_the_missing_disk(
     toggle_mount(cluster)
     await cluster.start(0)
     assert await cluster.consume("t") == VALUES
+
+
+@pytest.mark.parametrize("is_given_up", [False, True], ids=["mounted", "given up"])
+@on_cluster(brokers=0)
+async def test_standalone_broker_does_not_start_without_the_disk_that_has_its_metadata(
+    cluster: Cluster, is_given_up: bool
+) -> None:
+    await fill(cluster, is_standalone=True, metadata_path=f"{SECOND}/__cluster_metadata-0/zk")
+    await cluster.stop(0)
+    toggle_mount(cluster)
+    for _ in range(2):
+        with pytest.raises(ExceptionGroup) as failure:
+            await cluster.new_broker(0).run(lambda: None)
+        assert failure.group_contains(StartError, match=f"{SECOND}: is empty")
+
+    if is_given_up:
+        cluster.paths = DataPaths((FIRST,), f"{FIRST}/__cluster_metadata-0/zk")
+    else:
+        toggle_mount(cluster)
+    await cluster.start(0)
+    assert await cluster.consume("kept" if is_given_up else "t") == VALUES
 
 
 @on_cluster(UNLIMITED_RETENTION, brokers=0)
