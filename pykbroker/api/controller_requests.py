@@ -16,7 +16,8 @@ alone. Here they must also pass these checks:
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections import defaultdict
+from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from typing import TYPE_CHECKING
 
@@ -24,8 +25,10 @@ from pykbroker.api.context import Context
 from pykbroker.base.program_log import get_logger
 from pykbroker.core.cluster.topics import invalid_topic_name
 from pykbroker.core.cluster.znodes import MalformedZnode, broker_path
+from pykbroker.core.replication.replica_commands import may_hold_last_copy
 from pykbroker.errors import ApiError
-from pykbroker.server.cluster.image_loading import existing_topics
+from pykbroker.server.cluster.image_loading import existing_topics, stored_partitions
+from pykbroker.server.cluster.pipelined import map_concurrently
 from pykbroker.server.net.connection import ProtocolError
 from wire.errors import ErrorCode
 from zk.errors import ZkError
@@ -118,6 +121,22 @@ async def logs_to_keep(ctx: Context, to_delete: list[tuple[str, int]]) -> set[tu
             len(kept),
         )
     return kept
+
+
+async def logs_to_set_aside(ctx: Context, removed: Iterable[tuple[str, int]]) -> set[tuple[str, int]]:
+    """Return the partitions among `removed` of which this broker may hold the last copy. StopReplica cannot say that."""
+    indexes: defaultdict[str, set[int]] = defaultdict(set)
+    for name, index in removed:
+        indexes[name].add(index)
+    found: set[tuple[str, int]] = set()
+
+    async def check_topic(name: str) -> None:
+        states = await stored_partitions(ctx.broker.store, name, lambda each: each.index in indexes[name], {})
+        found.update((name, state.index) for state in states if may_hold_last_copy(state))
+
+    with translate_store_errors():
+        await map_concurrently(list(indexes), check_topic)
+    return found
 
 
 @contextmanager

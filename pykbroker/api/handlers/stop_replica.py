@@ -6,6 +6,8 @@ Kafka, a log is therefore deleted only if the metadata store agrees, and otherwi
 FENCED_LEADER_EPOCH too. While the store is unavailable the request waits, and it fails when the session expires. The
 broker then registers again, and the controller resends the full state.
 
+A replica that is removed from a partition without a leader becomes a stray log, because it may be the last copy.
+
 A log that the disk fails to rename, or whose deletion it fails to sync, gets KAFKA_STORAGE_ERROR. The deletion then stays
 pending, so that the broker deletes the log if it is still there after a restart or a power cut.
 
@@ -18,9 +20,14 @@ Kafka counterpart: ReplicaManager.stopReplicas.
 from __future__ import annotations
 
 from pykbroker.api.context import Context
-from pykbroker.api.controller_requests import check_controller_request, check_topic_names, logs_to_keep
+from pykbroker.api.controller_requests import (
+    check_controller_request,
+    check_topic_names,
+    logs_to_keep,
+    logs_to_set_aside,
+)
 from pykbroker.base.program_log import get_logger
-from pykbroker.core.replication.replica_commands import ReplicaCommands, StopReplica
+from pykbroker.core.replication.replica_commands import EPOCH_DURING_DELETE, ReplicaCommands, StopReplica
 from pykbroker.errors import ApiError
 from wire.errors import ErrorCode
 from wire.messages.stop_replica import StopReplicaPartitionError, StopReplicaRequest, StopReplicaResponse
@@ -38,6 +45,13 @@ async def handle(ctx: Context, request: StopReplicaRequest) -> StopReplicaRespon
         for state in topic.partition_states
         if state.delete_partition
     ]
+    reassigned = [
+        (topic.topic_name, state.partition_index)
+        for topic in request.topic_states
+        for state in topic.partition_states
+        if state.delete_partition and state.leader_epoch != EPOCH_DURING_DELETE
+    ]
+    last_copies = await logs_to_set_aside(ctx, reassigned)
     kept = await logs_to_keep(ctx, to_delete)
     await check_controller_request(ctx, request)  # the epochs may have changed during the wait
     stop: list[StopReplica] = []
@@ -49,7 +63,8 @@ async def handle(ctx: Context, request: StopReplicaRequest) -> StopReplicaRespon
             index = state.partition_index
             is_fenced = 0 <= epoch < replicas.leader_epoch(name, index) or (name, index) in kept
             if not is_fenced:
-                stop.append(StopReplica(name, index, epoch, state.delete_partition))
+                sets_aside = (name, index) in last_copies
+                stop.append(StopReplica(name, index, epoch, state.delete_partition, sets_aside))
             code = ErrorCode.FENCED_LEADER_EPOCH if is_fenced else ErrorCode.NONE
             rows.append(StopReplicaPartitionError(topic_name=name, partition_index=index, error_code=code))
     replicas.apply_commands(ReplicaCommands(request.controller_epoch, {}, tuple(stop), ()))

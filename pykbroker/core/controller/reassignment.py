@@ -9,7 +9,8 @@ some committed records: the original replicas can have lost power, and look trus
 added replica outside the ISR can have flushed what the others have lost. So such a request needs a *witness*: a trusted
 ISR member that remains, and has responded to the controller since the request arrived. One is enough, so a single
 hanging replica prevents nothing. A partition with only one candidate needs none, because that one flushes at once. While
-it is registered, it has to confirm that flush (`replica_to_flush`).
+it is registered, it has to confirm that flush (`replica_to_flush`). Once its session has ended, the partition has no
+leader, and the added replicas become stray logs instead of being deleted, because the candidate's disk may be lost.
 
 Example: t-0 moves from the brokers 1 and 2 to 3 and 4, and 3 is in sync. Then 1 and 2 lose power. Neither responds, so a
 cancellation fails, and broker 3 takes over with all records.

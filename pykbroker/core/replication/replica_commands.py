@@ -30,12 +30,16 @@ class HostReplica(NamedTuple):
 
 
 class StopReplica(NamedTuple):
-    """Stop serving this partition, and delete its log if `deletes` is set."""
+    """Stop serving this partition, and delete its log if `deletes` is set.
+
+    With `sets_aside`, a log that has records becomes a stray log instead (see `may_hold_last_copy`).
+    """
 
     topic: str
     index: int  # type: ignore[assignment]  # This hides tuple.index.
     leader_epoch: int
     deletes: bool
+    sets_aside: bool = False
 
 
 class ReplicaCommands(NamedTuple):
@@ -81,8 +85,24 @@ def commands_for(broker_id: int, old: ClusterImage, new: ClusterImage) -> Replic
             if broker_id in new_state.replicas:
                 hold.append(HostReplica(name, topic.topic_id, new_state))
             elif old_state is not None and broker_id in old_state.replicas:
-                stop.append(StopReplica(name, new_state.index, new_state.leader_epoch, True))
+                stop.append(removal_from(name, new_state))
     return ReplicaCommands(new.controller_epoch, configs, tuple(stop), tuple(hold))
+
+
+def may_hold_last_copy(partition: PartitionImage) -> bool:
+    """Return whether a replica that was removed from this partition may have records that no other disk has.
+
+    While there is a leader, a remaining replica has to confirm its records before any is removed
+    (core/controller/reassignment.py). Without one, nothing shows that the remaining disks still exist.
+    """
+    return partition.leader == NO_LEADER
+
+
+def removal_from(topic: str, partition: PartitionImage) -> StopReplica:
+    """Return the command for a replica that a reassignment has removed from this partition."""
+    return StopReplica(
+        topic, partition.index, partition.leader_epoch, deletes=True, sets_aside=may_hold_last_copy(partition)
+    )
 
 
 def is_safe_to_send(command: HostReplica, broker: BrokerImage) -> bool:

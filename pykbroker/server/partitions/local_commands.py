@@ -13,7 +13,12 @@ from pykbroker.base.machine.clock import Clock
 from pykbroker.base.machine.time_slice import TimeSlice
 from pykbroker.base.partition_ids import TopicPartition
 from pykbroker.core.cluster.image import ClusterImage
-from pykbroker.core.replication.replica_commands import StopReplica, commands_for, without_own_leadership
+from pykbroker.core.replication.replica_commands import (
+    StopReplica,
+    commands_for,
+    removal_from,
+    without_own_leadership,
+)
 from pykbroker.server.partitions.replica_manager import ReplicaManager
 
 
@@ -102,5 +107,5 @@ def reassigned_replicas(
             continue
         is_superseded = 0 <= replicas.leader_epoch(name, index) <= partition.leader_epoch
         if is_superseded and replicas.hosted_topic_id(name) == image.topics[name].topic_id:
-            commands.append(StopReplica(name, index, partition.leader_epoch, deletes=True))
+            commands.append(removal_from(name, partition))
     return commands

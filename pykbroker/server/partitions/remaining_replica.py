@@ -12,7 +12,8 @@ the change to an ISR member that remains (controller/planned_changes.py), whethe
 The controller holds its lock until it has the response, and repeats its announcement for as long as the flush takes. So
 only the first response waits for the flush. Otherwise one hanging disk would keep delaying the whole cluster's elections.
 
-Where a leader would not flush either, as with an explicit `flush.messages`, the change is safe at once.
+Where a leader would not flush either, as with an explicit `flush.messages`, the change is safe at once. A replica whose disk
+has failed never reports it as safe, because what it has flushed may be gone. A full disk is no such failure.
 
 Example: a partition moves from the brokers 1 and 2 to 3 and 4. All have the committed offsets up to 109, but only the leader
 1 has flushed them. The flush of broker 3 takes 2 s, so it reports the first announcements as not safe. When it has flushed
@@ -21,6 +22,7 @@ offset 109, the controller completes the reassignment, and the brokers 1 and 2 d
 
 from __future__ import annotations
 
+import errno
 from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -45,6 +47,12 @@ class Remaining(NamedTuple):
     end_offset: int
 
 
+def has_failed_disk(partition: Partition) -> bool:
+    faults = partition.faults
+    has_io_error = faults.write_error is not None and faults.write_error.errno in (errno.EIO, errno.EROFS)
+    return has_io_error or faults.unreadable_from is not None or partition.log.failure is not None
+
+
 async def flush_remaining_replicas(
     changes: Iterable[PlannedChange], find_partition: Callable[[bytes, int], Partition]
 ) -> list[PlannedChange]:
@@ -58,7 +66,9 @@ async def flush_remaining_replicas(
         except ApiError:
             unavailable.append(change)
             continue
-        if partition.leader_epoch <= change.leader_epoch:
+        if has_failed_disk(partition):
+            unavailable.append(change)
+        elif partition.leader_epoch <= change.leader_epoch:
             partitions[change] = partition
             is_new = partition.prepare_to_remain(change.leader_epoch)
             if is_new:

@@ -270,6 +270,16 @@ class ReplicaLogs:
             logger.error("Cannot delete the log of %s-%d; retrying: %s", name, index, error)
             self.undeleted.add((name, index))
 
+    def set_replica_aside(self, name: str, index: int) -> None:
+        """Make a stray log of a removed replica that may be the last copy. An unused log is deleted."""
+        key = name, index
+        if self.is_recovering(key):
+            return  # A worker thread is using its files. The next startup finds that it is a stray log.
+        if self._log_dirs.is_unused(key):
+            self.delete_replica(name, index)
+        else:
+            self._mark_stray(name, index, "its reassignment was cancelled while the partition had no leader")
+
     def retry_deletions(self) -> None:
         if not all(map(self._log_dirs.is_present, self._log_dirs.dirs)):
             return  # A log in a directory that will return would pass for deleted.

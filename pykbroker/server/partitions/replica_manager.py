@@ -584,7 +584,9 @@ class ReplicaManager:
         # An earlier command may have stopped the replica and kept its log.
         stopped = self._log_dirs.get(command.topic, command.index)
         is_known = any(state is not None for state in (partition, failed, deferred, stopped))
-        if command.deletes and is_known:
+        if command.sets_aside and is_known:
+            self.logs.set_replica_aside(command.topic, command.index)
+        elif command.deletes and is_known:
             self.logs.delete_replica(command.topic, command.index)
         is_hosted = command.topic in self._topics or command.topic in self._deferred
         if not is_hosted and not any(topic == command.topic for topic, _ in self._failed):

@@ -166,7 +166,7 @@ def broker_of(broker: BrokerImage) -> UpdateMetadataBroker:
 
 def stop_replica(head: ControlHeader, stops: Iterable[StopReplica]) -> StopReplicaRequest:
     topics: dict[str, list[StopReplicaPartitionState]] = {}
-    for topic, index, leader_epoch, deletes in stops:
+    for topic, index, leader_epoch, deletes, _ in stops:
         topics.setdefault(topic, []).append(
             StopReplicaPartitionState(
                 partition_index=index, leader_epoch=leader_epoch, delete_partition=deletes

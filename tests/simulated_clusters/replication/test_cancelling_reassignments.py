@@ -1,5 +1,7 @@
 """A cancelled or changed reassignment deletes the added replicas only if one that remains has all committed records."""
 
+import errno
+
 import pytest
 import trio
 
@@ -178,6 +180,50 @@ async def test_only_candidate_need_not_respond_after_its_session_has_ended(clust
     assert await reassign(cluster, None) is None
 
     assert state(cluster).replicas == (source,)
+
+
+def files_of_topic(cluster, broker_id):
+    return {path: data for path, data in cluster.host(broker_id).disk.contents().items() if "/t-0" in path}
+
+
+@pytest.mark.parametrize("is_on_controller", [True, False], ids=["on the controller", "on another broker"])
+@on_cluster(SETTINGS | {"replica.fetch.max.bytes": "1"}, delay_s=0.01, within_s=400)
+async def test_cancellation_without_a_leader_keeps_the_copy_as_a_stray_log(cluster, is_on_controller):
+    source, other = cluster.others(cluster.controller)
+    target = cluster.controller if is_on_controller else other
+    await create_topic_on(cluster, "t", source)
+    for _ in range(50):  # Each takes a fetch of its own, so the source dies before the target is in sync.
+        await cluster.produce("t", b"the record")
+    assert await reassign(cluster, (target,)) is None
+    await cluster.wait_until(lambda: b"the record" in b"".join(files_of_topic(cluster, target).values()))
+    cluster.kill(source)
+    await cluster.wait_until(lambda: state(cluster).leader == NO_LEADER)
+
+    assert await reassign(cluster, None) is None
+    await trio.sleep(120)
+    files = files_of_topic(cluster, target)
+    assert all("-stray/" in path for path in files)
+    assert b"the record" in b"".join(files.values())
+
+
+@on_cluster(SETTINGS, brokers=4, delay_s=0.001, within_s=400)
+async def test_cancellation_with_a_leader_leaves_no_stray_log(cluster):
+    target = await with_target_in_sync(cluster, cluster.others(cluster.controller)[0])
+    assert await reassign(cluster, None) is None
+    await cluster.wait_until(lambda: not files_of_topic(cluster, target))
+
+
+@on_cluster(SETTINGS, brokers=4, delay_s=0.001, within_s=400)
+async def test_original_replica_with_a_failed_disk_does_not_allow_a_cancellation(cluster):
+    source = cluster.others(cluster.controller)[0]
+    target = await with_target_in_sync(cluster, source)
+    await trio.sleep(5)
+
+    # The target does not respond to the controller, so the source stays in the ISR.
+    cluster.block_link(target, cluster.controller)
+    cluster.brokers[source].replicas.partition(*KEY).log.fail(OSError(errno.EIO, "Input/output error"))
+    assert await reassign(cluster, None) is not None
+    assert target in state(cluster).replicas
 
 
 @on_cluster(SETTINGS | {"zookeeper.session.timeout.ms": "18000"}, brokers=5, delay_s=0.001)
