@@ -19,6 +19,7 @@ import errno
 from collections import deque
 from collections.abc import Callable, Iterator
 from contextlib import suppress
+from functools import partial
 
 from pykbroker.base.machine.files import Files, move_directory
 from pykbroker.base.partition_ids import TopicPartition
@@ -270,6 +271,8 @@ class BrokerLogs:
             self.deferred[key] = locations
             return self.open_deferred(key, settings, now_ms)
         candidates = locations[:1] or self._dirs_for_new_log(key, preferred)
+        for directory in self.dirs:
+            directory.checkpoints.recovery_points.forget(key, partial(self._is_gone, topic))
         self.cap_checkpoints(key, 0)  # any checkpoint entries belong to an earlier log
         for directory in candidates[:-1]:
             try:
@@ -482,17 +485,17 @@ class BrokerLogs:
 
     def cap_checkpoints(self, key: TopicPartition, max_offset: int, keeps_log_start: bool = False) -> None:
         """Lower the log's entries in all checkpoints to at most `max_offset`."""
-
-        def is_gone(other: TopicPartition) -> bool:
-            has_same_topic = other[0] == key[0]
-            if not has_same_topic:
-                return False
-            return other not in self.logs and other not in self.deferred and other not in self.offline
-
+        is_gone = partial(self._is_gone, key[0])
         for directory in self.dirs:
             for file in directory.checkpoints:
                 if not (keeps_log_start and file is directory.checkpoints.log_starts):
                     file.cap(key, max_offset, is_gone)
+
+    def _is_gone(self, topic: str, key: TopicPartition) -> bool:
+        """Return whether `key` is a partition of this topic that has no log."""
+        return (
+            key[0] == topic and key not in self.logs and key not in self.deferred and key not in self.offline
+        )
 
     def high_watermark(self, key: TopicPartition) -> int:
         """Return the checkpointed high watermark, or 0 if there is none."""

@@ -11,6 +11,8 @@ would then treat new records as flushed, or apply the old log start offset to th
    that finds the new log's files also finds the new checkpoint. It may be incomplete, and then counts as missing.
    Only the log start offsets are synced, because nothing else has them, and they are rarely lowered.
 3. If a write in progress has a higher entry, `cap` cancels its rename.
+4. Before a log is recreated, `forget` durably removes its recovery point. A power cut can undo the creation, and an entry
+   without a log would keep the partition offline (log_incarnation.py).
 """
 
 from __future__ import annotations
@@ -103,6 +105,18 @@ class OffsetCheckpointFile:
             offsets = {other: offset for other, offset in self.offsets.items() if not is_gone(other)}
             offsets[key] = max_offset
             self._files.atomic_write(self.path, format_offsets(offsets), durable=durable or self._is_durable)
+            self.offsets = offsets
+
+    def forget(self, key: TopicPartition, is_gone: Callable[[TopicPartition], bool]) -> None:
+        """Durably remove the log's entry, if it has one, together with those for which `is_gone` is true."""
+        if self._next is not None and key in self._next:
+            self._next = None
+        if key in self.offsets:
+            self._next = None  # It may have the other entries.
+            offsets = {
+                other: offset for other, offset in self.offsets.items() if other != key and not is_gone(other)
+            }
+            self._files.atomic_write(self.path, format_offsets(offsets))
             self.offsets = offsets
 
     def raise_to(self, min_offsets: dict[TopicPartition, int]) -> None:

@@ -203,3 +203,23 @@ async def test_only_replica_continues_empty_if_unclean_elections_are_enabled(clu
     toggle_mount(cluster)
     await cluster.start(0)
     assert await cluster.produce("t", b"new") == 0
+
+
+@in_both_modes
+@on_cluster(UNLIMITED_RETENTION, brokers=0)
+async def test_recreated_topic_stays_online_if_a_power_cut_undoes_its_new_log(
+    cluster: Cluster, is_standalone: bool
+) -> None:
+    await fill(cluster, is_standalone)
+    await cluster.stop(0)  # This checkpoints the earlier log.
+    await cluster.start(0)
+    await cluster.delete_topic("t")
+    await trio.sleep(1)
+    await cluster.create_topic("t", replicas=1)
+    await trio.sleep(1)
+    cluster.kill(0)
+    cluster.host(0).crash(None)
+    await cluster.start(0)
+    await trio.sleep(60)
+    assert cluster.partition("t", known_by=0).leader == 0
+    assert await cluster.produce("t", b"new") == 0
