@@ -24,9 +24,9 @@ began. Partition states record it, and leader election depends on it (core/contr
 A log that is in a checkpoint but not on disk was removed by hand. After an unclean shutdown, recent logs are in no
 checkpoint yet, so it is unknown whether an assigned log that is absent was ever created.
 
-A standalone broker numbers its runs only once it has missed a log, because from then on a disk and its empty mount point
-can take turns. Until then, its directories are those of run 0. If it has several, it records their number in them, so that
-it notices one that is no longer configured.
+A standalone broker numbers its runs only once it has missed a log or found a new directory, because from then on a disk
+and its empty mount point can take turns. Until then, its directories are those of run 0. If it has several, it records
+their number in them, so that it notices one that is no longer configured.
 """
 
 from __future__ import annotations
@@ -205,7 +205,7 @@ def compare_with_last_run(
     for directory in directories:
         run = read_run(files, directory.path)
         logs = _logs_in(directory.path, names[directory.path], switched)
-        is_run_known = run != NO_RUN or not is_shared
+        is_run_known = run != NO_RUN or not (is_shared or directory.is_new)
         is_outdated = is_run_known and run < last.run
         if directory.is_new or is_outdated:
             replaced.append(directory.path)

@@ -3,7 +3,7 @@
 It cannot do so later, because any controller may elect a registered broker. log/directories/log_incarnation.py detects which
 logs are missing, and core/controller/partitions_without_logs.py decides the new states. If nothing is lost, this costs a
 startup one write to the store and one to each log directory. After an unclean shutdown it also reads each topic's znode.
-A standalone broker writes nothing unless it has once missed a log.
+A standalone broker writes nothing unless it has once missed a log or found a new directory.
 """
 
 from __future__ import annotations
@@ -99,7 +99,7 @@ async def begin_run(
         run = next_run(log_dirs, last, lives_on)
         log_dirs.has_unrecorded_loss = run.number is None and not lives_on
         return run
-    if has_lost_logs or last.run != NO_RUN:
+    if has_lost_logs or log_dirs.replaced or last.run != NO_RUN:
         # Like its other runs, this one keeps the incarnation: there is no other replica to compare with.
         await record_run(store, broker_id, next_run(log_dirs, last, keeps_incarnation=True))
     return NewRun(None)

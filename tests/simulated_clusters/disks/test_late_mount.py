@@ -223,3 +223,46 @@ async def test_recreated_topic_stays_online_if_a_power_cut_undoes_its_new_log(
     await trio.sleep(60)
     assert cluster.partition("t", known_by=0).leader == 0
     assert await cluster.produce("t", b"new") == 0
+
+
+@in_both_modes
+@on_cluster(UNLIMITED_RETENTION, brokers=0)
+async def test_log_in_the_mount_point_of_an_unused_disk_is_missed_when_that_disk_returns(
+    cluster: Cluster, is_standalone: bool
+) -> None:
+    await fill(cluster, is_standalone)
+    await cluster.delete_topic("t")
+    await cluster.stop(0)
+    toggle_mount(cluster)
+    await cluster.start(0)
+    await trio.sleep(60)
+    await cluster.create_topic("t", replicas=1)
+    await cluster.produce("t", b"on the mount point")
+    assert cluster.host(0).disk.exists(f"{SECOND}/t-0")
+
+    await cluster.stop(0)
+    toggle_mount(cluster)
+    await cluster.start(0)
+    await assert_offline_without_a_log(cluster)
+
+
+@in_both_modes
+@on_cluster(UNLIMITED_RETENTION, brokers=0)
+async def test_log_that_was_moved_by_hand_into_a_new_directory_is_intact(
+    cluster: Cluster, is_standalone: bool
+) -> None:
+    await fill(cluster, is_standalone)
+    for _ in range(2):  # From then on, a standalone broker numbers its runs.
+        await cluster.stop(0)
+        toggle_mount(cluster)
+        await cluster.start(0)
+    await cluster.stop(0)
+    disk = cluster.host(0).disk
+    disk.mkdir("/three")
+    disk.mkdir("/three/log")
+    move_directory(disk, f"{SECOND}/t-0", "/three/log/t-0")
+    cluster.paths = DataPaths((FIRST, SECOND, "/three/log"), "/data/zk")
+    await cluster.start(0)
+    await trio.sleep(60)
+    assert cluster.partition("t", known_by=0).leader == 0
+    assert await cluster.consume("t") == VALUES
