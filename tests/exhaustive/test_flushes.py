@@ -172,6 +172,14 @@ def checkpoint_is_never_replaced_by_an_empty_file(disk: FlushOmittingDisk) -> No
     assert_durable(disk, "recovery-point", disk.after_crash_with_all_names())
 
 
+@scenario
+def recreated_log_does_not_keep_the_former_recovery_point(disk: FlushOmittingDisk) -> None:
+    manager, _ = filled_log(disk)
+    manager.checkpoint()
+    manager.dirs[0].checkpoints.recovery_points.forget(("t", 0), lambda _: False)
+    assert_durable(disk, "recovery-point")
+
+
 def start_after_crash(disk: MemoryDisk) -> int:
     return start_log_manager(disk.after_crash(), "/d").logs["t", 0].log_start_offset
 

@@ -272,7 +272,12 @@ def request_of(indexes: Any, max_bytes: int = 1000, min_bytes: int = 1, **fields
 
 def count_calls(monkeypatch: pytest.MonkeyPatch, owner: Any, name: str) -> list[Any]:
     calls, function = [], getattr(owner, name)
-    monkeypatch.setattr(owner, name, lambda *arguments: (calls.append(arguments[0]), function(*arguments))[1])
+
+    def count_and_call(*arguments: Any, **options: Any) -> Any:
+        calls.append(arguments[0])
+        return function(*arguments, **options)
+
+    monkeypatch.setattr(owner, name, count_and_call)
     return calls
 
 
