@@ -2,7 +2,8 @@
 
 The class attributes are pykbroker's own behavior. An emulation overrides them with what the real release did when it was
 recorded (`releases/*.json`, probed by compat-tests/reference/release_probes.py). Code reads `config.behavior` and never
-compares version numbers. A difference that prevents data loss, hangs or unauthorized access must not be added here.
+compares version numbers. A difference that prevents the loss of stored data, hangs or unauthorized access must not be added
+here.
 """
 
 from __future__ import annotations
@@ -81,6 +82,8 @@ class Behavior:
     """A mask for the authorized operations that are reported for a group."""
     assigns_in_first_share_heartbeat = True
     """Whether the first heartbeat in a new share group waits for the member's partitions. [share-initial-assignment]"""
+    waits_for_dead_letter_topic = True
+    """Whether dead letters wait while their topic is missing or not enabled. [share-dead-letter-retries]"""
     lists_idle_transactions = False
     """Whether the duration filter matches IDs that never began a transaction. [list-transactions-duration]"""
 

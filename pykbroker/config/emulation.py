@@ -166,6 +166,7 @@ def _behavior(
     behavior.topic_settings = frozenset(recording["topic_settings"])
     behavior.assigns_offline_brokers = mode == "kraft"  # ZooKeeper forgets a broker when its session ends.
     behavior.adds_partitions_during_reassignment = mode == "kraft"
+    behavior.waits_for_dead_letter_topic = False
     return behavior
 
 

@@ -125,7 +125,9 @@ class DeadLetterWriter(NamedTuple):
 
     def _can_wait_for(self, error: ApiError) -> bool:
         is_misconfigured = error.code is ErrorCode.INVALID_TOPIC_EXCEPTION
-        return error.code.retriable or (is_misconfigured and self.config().release is None)
+        return error.code.retriable or (
+            is_misconfigured and self.config().behavior.waits_for_dead_letter_topic
+        )
 
     async def _get_or_create_topic(self, name: str) -> TopicImage:
         """Return the dead-letter topic, creating it if that is enabled. Raise ApiError if it may not be used."""
