@@ -17,7 +17,7 @@ So the leader first *yields*. For an election or a reassignment, the controller 
    delays its connection's heartbeats, so the leader appends again. It acknowledges only committed records, even with
    `acks=1`, which loses nothing in either case. After RELEASE_MS, the next announcement begins another hold.
 3. It stops yielding in a later leader epoch, or MAX_YIELD_MS after the last announcement. The controller sends no request
-   for that, so a controller that dies leaves no leader behind that yields forever.
+   for that, so no leader yields forever after its controller has died.
 
 Where a commit takes longer than a hold, steady writes would prevent the change. So from MAX_AWAIT_MS after a leader epoch's
 first announcement, the leader gives way at the end of a hold despite awaited writes. Consumers, coordinators and `acks=0`
