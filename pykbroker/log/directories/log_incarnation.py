@@ -173,7 +173,8 @@ def begin_run(
         incarnation = read_incarnation(files, existing) or FIRST_INCARNATION
     else:
         incarnation = run
-    for directory in directories:
+    # New directories come first. If a full one ended the loop before them, they would look outdated at the next startup.
+    for directory in sorted(directories, key=lambda each: not each.is_new):
         fields = {
             "run": run,
             INCARNATION_KEY: incarnation,

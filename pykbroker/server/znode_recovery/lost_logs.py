@@ -76,7 +76,11 @@ async def begin_run(
     files = log_dirs.files
     dirs = log_dirs.dirs
     if not is_shared and not await children(store, znodes.BROKER_TOPICS):
-        return NewRun(None)
+        # No log can be lost yet. But a new directory may be a mount point, which only a run number would reveal later.
+        new_count = sum(directory.is_new for directory in dirs)
+        is_new_broker = new_count == len(dirs) and (await last_run(store, broker_id)).run == NO_RUN
+        if is_new_broker or not new_count:
+            return NewRun(None)
     stat = await store.exists(znodes.broker_path(broker_id))
     if stat is not None and stat.ephemeral_owner not in (0, store.session_id):
         raise already_registered(broker_id)  # The logs that this process lacks say nothing about the other's.

@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import errno
+
 import pytest
 import trio
 
 from pykbroker.base.machine.files import move_directory
 from pykbroker.config.paths import DataPaths
 from pykbroker.errors import StartError
+from pykbroker.log.directories import log_incarnation
 from pykbroker.log.directories.log_manager import LogManager
 from pykbroker.metrics.health import cluster_problems
 from pykbroker.server.znode_recovery.lost_logs import LostLogHandler
@@ -266,3 +269,111 @@ async def test_log_that_was_moved_by_hand_into_a_new_directory_is_intact(
     await trio.sleep(60)
     assert cluster.partition("t", known_by=0).leader == 0
     assert await cluster.consume("t") == VALUES
+
+
+async def start_standalone(cluster: Cluster, *log_dirs: str) -> None:
+    cluster.settings = dict(UNLIMITED_RETENTION)
+    cluster.paths = DataPaths(log_dirs, "/data/zk")
+    await cluster.start(0)
+
+
+@pytest.mark.parametrize("circumstance", ["first directory is full", "no topics exist"])
+@on_cluster(UNLIMITED_RETENTION, brokers=0)
+async def test_added_directory_is_not_outdated_at_the_next_startup(cluster, monkeypatch, circumstance):
+    third = "/three/log"
+    write_run_file = log_incarnation._write_run_file
+
+    def write_unless_full(files, path, fields):
+        if path == FIRST:
+            raise OSError(errno.ENOSPC, "No space left on device")
+        write_run_file(files, path, fields)
+
+    # The second directory makes the broker number its runs.
+    await start_standalone(cluster, FIRST)
+    await cluster.create_topic("earlier", replicas=1)
+    await cluster.stop(0)
+    await start_standalone(cluster, FIRST, SECOND)
+    if circumstance == "no topics exist":
+        await cluster.delete_topic("earlier")
+        await trio.sleep(10)
+    else:
+        monkeypatch.setattr(log_incarnation, "_write_run_file", write_unless_full)
+    await cluster.stop(0)
+    await start_standalone(cluster, FIRST, SECOND, third)
+    monkeypatch.undo()
+
+    topics = ["a", "b", "c"]
+    for topic in topics:
+        await cluster.create_topic(topic, replicas=1)
+        await cluster.produce(topic, *VALUES)
+    assert any(cluster.host(0).disk.exists(f"{third}/{topic}-0") for topic in topics)
+    await cluster.stop(0)
+    await cluster.start(0)
+
+    assert [cluster.partition(topic, known_by=0).leader for topic in topics] == [0, 0, 0]
+
+
+@on_cluster(UNLIMITED_RETENTION, brokers=0)
+async def test_late_mount_is_noticed_although_the_broker_had_no_topics(cluster):
+    await start_standalone(cluster, FIRST, SECOND)
+    await cluster.stop(0)
+    toggle_mount(cluster)
+    await cluster.start(0)
+    for topic in ("kept", "t"):
+        await cluster.create_topic(topic, replicas=1)
+        await cluster.produce(topic, *VALUES)
+    assert cluster.host(0).disk.exists(f"{SECOND}/t-0")
+
+    await cluster.stop(0)
+    toggle_mount(cluster)
+    await cluster.start(0)
+
+    assert [cluster.partition(topic, known_by=0).leader for topic in ("kept", "t")] == [0, -1]
+
+
+@on_cluster(UNLIMITED_RETENTION, brokers=0)
+async def test_topic_is_recreated_although_its_former_directory_is_full(cluster, monkeypatch):
+    await start_standalone(cluster, FIRST, SECOND)
+    await cluster.create_topic("t", replicas=1)
+    await cluster.consume("t")
+    await trio.sleep(70)
+    disk = cluster.host(0).disk
+    assert b"t 0 0" in disk.read(f"{FIRST}/recovery-point-offset-checkpoint")
+    atomic_write = type(disk).atomic_write
+
+    def write_unless_full(self, path, *arguments, **options):
+        if path.startswith(FIRST):
+            raise OSError(errno.ENOSPC, "No space left on device")
+        atomic_write(self, path, *arguments, **options)
+
+    monkeypatch.setattr(type(disk), "atomic_write", write_unless_full)
+    await cluster.delete_topic("t")
+    await trio.sleep(1)
+    await cluster.create_topic("t", replicas=1)
+
+    assert await cluster.produce("t", b"new") == 0
+
+
+@pytest.mark.xfail(
+    strict=True, reason="the power cut also undoes the checkpoint that dropped the former entry"
+)
+@on_cluster(UNLIMITED_RETENTION, brokers=0)
+async def test_topic_that_is_recreated_after_a_checkpoint_stays_online_in_a_power_cut(cluster):
+    await fill(cluster, is_standalone=True)
+    await cluster.stop(0)
+    await cluster.start(0)
+    await cluster.delete_topic("t")
+    await trio.sleep(1)
+    disk = cluster.host(0).disk
+    disk.sync_directory(SECOND)
+    checkpoint = f"{SECOND}/recovery-point-offset-checkpoint"
+    await cluster.wait_until(lambda: b"\nt 0" not in disk.read(checkpoint), seconds=70, interval_s=0.1)
+    await cluster.create_topic("t", replicas=1)
+    await trio.sleep(1)
+
+    cluster.kill(0)
+    cluster.host(0).crash(None)
+    await cluster.start(0)
+    await trio.sleep(60)
+
+    assert cluster.partition("t", known_by=0).leader == 0
