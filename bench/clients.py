@@ -222,7 +222,8 @@ def one_record_requests(
         # The first records wait for the connections, the producer ID and the followers' first fetches.
         producer.list_topics(topic, timeout=10)
         write(max(partitions, count // 10))
-        meter, begin = CpuMeter(*target.pids), time.perf_counter()
+        meter = CpuMeter(*target.pids)
+        begin = time.perf_counter()
         write(count)
         figures = {"rate": count / (time.perf_counter() - begin), "cpu_us": meter.us_per(count)}
     assert not failed, f"{len(failed)} of {count} failed: {failed[0]}"

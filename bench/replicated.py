@@ -42,7 +42,8 @@ IDLE_S = 5.0
 SETTLE_S = 2.0  # For work that continues after startup.
 SIZES = (("100 B", 200_000, 100), ("1 KiB", 200_000, 1024))
 LATENCY = "one message"
-REQUESTS, IDEMPOTENT_REQUESTS = "one-record requests", "one-record requests with idempotence"
+REQUESTS = "one-record requests"
+IDEMPOTENT_REQUESTS = "one-record requests with idempotence"
 REQUEST_COUNT = 8000
 SERVICE = "12 partitions, 2,000 records/s"
 SERVICE_WORKLOAD = Workload(partitions=12, producers=4, records_per_s=2000, groups=1, replicas=REPLICAS)
