@@ -77,9 +77,9 @@ async def begin_run(
     dirs = log_dirs.dirs
     if not is_shared and not await children(store, znodes.BROKER_TOPICS):
         # No log can be lost yet. But a new directory may be a mount point, which only a run number would reveal later.
-        new_count = sum(directory.is_new for directory in dirs)
-        is_new_broker = new_count == len(dirs) and (await last_run(store, broker_id)).run == NO_RUN
-        if is_new_broker or not new_count:
+        # Once the runs are numbered, a directory that misses one would look outdated.
+        are_equally_old = len({directory.is_new for directory in dirs}) == 1
+        if are_equally_old and (await last_run(store, broker_id)).run == NO_RUN:
             return NewRun(None)
     stat = await store.exists(znodes.broker_path(broker_id))
     if stat is not None and stat.ephemeral_owner not in (0, store.session_id):

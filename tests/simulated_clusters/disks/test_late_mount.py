@@ -377,3 +377,21 @@ async def test_topic_that_is_recreated_after_a_checkpoint_stays_online_in_a_powe
     await trio.sleep(60)
 
     assert cluster.partition("t", known_by=0).leader == 0
+
+
+@on_cluster(UNLIMITED_RETENTION, brokers=0)
+async def test_disk_that_returns_before_any_topic_exists_is_not_outdated_later(cluster):
+    await start_standalone(cluster, FIRST, SECOND)
+    for _ in range(2):
+        await cluster.stop(0)
+        toggle_mount(cluster)
+        await cluster.start(0)
+    for topic in ("kept", "t"):
+        await cluster.create_topic(topic, replicas=1)
+        await cluster.produce(topic, *VALUES)
+    assert cluster.host(0).disk.exists(f"{SECOND}/t-0")
+
+    await cluster.stop(0)
+    await cluster.start(0)
+
+    assert [cluster.partition(topic, known_by=0).leader for topic in ("kept", "t")] == [0, 0]
