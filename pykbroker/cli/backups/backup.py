@@ -5,13 +5,13 @@ from __future__ import annotations
 from pykbroker.base.machine.clock import SystemClock
 from pykbroker.base.text.times import RELATIVE_TIME, parse_time
 from pykbroker.base.text.words import pluralize
-from pykbroker.cli.backups.backup_run import BackupOptions, BackupRun
-from pykbroker.cli.backups.folder import BackupFolder
-from pykbroker.cli.backups.source import PARTS
 from pykbroker.cli.common.client_options import CLUSTER, Cluster
 from pykbroker.cli.common.command_tree import command
 from pykbroker.cli.common.options import argument, option
 from pykbroker.cli.common.progress import Progress
+from pykbroker.tools.backups.backup_run import BackupOptions, BackupRun
+from pykbroker.tools.backups.folder import BackupFolder
+from pykbroker.tools.backups.source import PARTS
 from pykbroker.tools.client.errors import CommandError, print_notice
 from pykbroker.tools.client.read_ends import TRANSACTION_WAIT_MS
 from pykbroker.tools.client.record_files.atomic_files import reporting_file_errors
@@ -56,7 +56,7 @@ def backup(
     ):
         is_first_run = manifest.saved_ms is None
         run = BackupRun(cluster, folder, manifest, options)
-        run.run(progress)
+        run.run(progress.update)
 
     records = pluralize(run.record_count, "new record")
     print_notice(f"Saved {pluralize(run.topic_count, 'topic')} with {records} to {directory}.")

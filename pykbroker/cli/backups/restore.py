@@ -6,16 +6,16 @@ from collections.abc import Collection
 from datetime import datetime
 
 from pykbroker.base.text.words import closest_name, join_first, pluralize
-from pykbroker.cli.backups.folder import BackupFolder
-from pykbroker.cli.backups.manifest import Generation, Manifest
-from pykbroker.cli.backups.restore_plan import RestoreOptions
-from pykbroker.cli.backups.restore_run import RestoreRun
-from pykbroker.cli.backups.source import ACLS, PARTS, QUOTAS, is_excluded
 from pykbroker.cli.common.client_options import CLUSTER, Cluster, parse_pairs
 from pykbroker.cli.common.command_tree import command
 from pykbroker.cli.common.options import argument, flag, option
 from pykbroker.cli.common.progress import Progress
 from pykbroker.cli.common.tables import print_rows
+from pykbroker.tools.backups.folder import BackupFolder
+from pykbroker.tools.backups.manifest import Generation, Manifest
+from pykbroker.tools.backups.restore_plan import RestoreOptions
+from pykbroker.tools.backups.restore_run import RestoreRun
+from pykbroker.tools.backups.source import ACLS, PARTS, QUOTAS, is_excluded
 from pykbroker.tools.client.errors import CommandError, print_notice
 from pykbroker.tools.client.record_files.atomic_files import reporting_file_errors
 
@@ -73,7 +73,7 @@ def restore(
             options=RestoreOptions(without, include_deleted, changes),
         )
         with Progress(in_logs=True) as progress:
-            run.check(progress)
+            run.check(progress.update)
         show_plan(run)
         if topic is None:
             show_what_is_left_out(manifest)
@@ -162,7 +162,7 @@ def describe(run: RestoreRun) -> str:
 def execute(run: RestoreRun) -> None:
     try:
         with Progress(in_logs=True) as progress:
-            run.execute(progress)
+            run.execute(progress.update)
     except BaseException:
         print_notice(
             "The restore is incomplete. Keep the clients away, and run the same command again to continue."

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from pykbroker.cli.backups import topic_copy
 from pykbroker.testing import Cluster
+from pykbroker.tools.backups import topic_copy
 from tests.support.cli.backups import module_target, set_offset, site, unread, values
 from tests.support.cli.interleaving import before_first_call
 from tests.support.waiting import eventually

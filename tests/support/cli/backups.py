@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 from confluent_kafka import Producer
 
-from pykbroker.cli.backups.folder import BackupFolder
 from pykbroker.testing import Broker
+from pykbroker.tools.backups.folder import BackupFolder
 from pykbroker.tools.client.cluster import Cluster
 from pykbroker.tools.client.group_offsets import commit
 from tests.support.cli.fixtures import CommandResult, Run

@@ -10,9 +10,9 @@ import stat
 import pytest
 
 from pykbroker.base.machine.clock import SystemClock
-from pykbroker.cli.backups import backup_run, topic_copy
-from pykbroker.cli.backups.folder import BackupFolder
 from pykbroker.testing import Broker
+from pykbroker.tools.backups import backup_run, topic_copy
+from pykbroker.tools.backups.folder import BackupFolder
 from pykbroker.tools.client import share_group_requests
 from pykbroker.tools.client.cluster import Cluster
 from pykbroker.tools.client.config_requests import TOPIC, alter_configs

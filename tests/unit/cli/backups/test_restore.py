@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 from confluent_kafka import Producer
 
-from pykbroker.cli.backups import restore_run
 from pykbroker.testing import Broker
+from pykbroker.tools.backups import restore_run
 from pykbroker.tools.client.cluster import Cluster
 from pykbroker.tools.client.errors import CommandError
 from pykbroker.tools.client.group_offsets import fetch_offsets
@@ -201,7 +201,7 @@ def test_backup_that_has_outlived_the_retention_is_refused(site, monkeypatch):
     saved_ms = site.generations()[0].saved_ms
     with monkeypatch.context() as patches:
         clock = type("Clock", (), {"now_ms": lambda _: saved_ms + 8 * 86_400_000})
-        patches.setattr("pykbroker.cli.backups.restore_plan.SystemClock", clock)
+        patches.setattr("pykbroker.tools.backups.restore_plan.SystemClock", clock)
         assert "since the backup, so the topic would delete them; give --set" in site.restore(code=1).err
 
 

@@ -7,24 +7,23 @@ done. Quotas and ACLs come last, because they could throttle the restore or lock
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 
 from pykbroker.base.text.words import join_first
-from pykbroker.cli.backups.folder import BackupFolder
-from pykbroker.cli.backups.manifest import Generation, Quota, SavedOffset
-from pykbroker.cli.backups.permissions import require_permissions
-from pykbroker.cli.backups.restore_plan import (
+from pykbroker.core.security.operations import AclOperation
+from pykbroker.tools.backups.folder import BackupFolder
+from pykbroker.tools.backups.manifest import Generation, Quota, SavedOffset
+from pykbroker.tools.backups.permissions import require_permissions
+from pykbroker.tools.backups.restore_plan import (
     RestoreOptions,
     TopicPlan,
     check_creation,
     check_topic,
     new_plan,
 )
-from pykbroker.cli.backups.saved_records import merge_small
-from pykbroker.cli.backups.schemas import missing_schema_records
-from pykbroker.cli.backups.source import ACLS, GROUPS, read_acls
-from pykbroker.cli.common.progress import Progress
-from pykbroker.core.security.operations import AclOperation
+from pykbroker.tools.backups.saved_records import merge_small
+from pykbroker.tools.backups.schemas import missing_schema_records
+from pykbroker.tools.backups.source import ACLS, GROUPS, read_acls
 from pykbroker.tools.client.acl_requests import Acl, create_acls
 from pykbroker.tools.client.cluster import Cluster, attempts
 from pykbroker.tools.client.config_requests import TOPIC, alter_configs
@@ -74,7 +73,7 @@ class RestoreRun:
         self._options = options
         self._schemas_plan: TopicPlan | None = None
 
-    def check(self, progress: Progress) -> None:
+    def check(self, show_progress: Callable[[str], None]) -> None:
         """Raise CommandError or OSError if anything cannot be restored. This changes nothing."""
         cluster = self._cluster
         if self.acls and read_acls(cluster) is None:
@@ -89,7 +88,7 @@ class RestoreRun:
                 self._check_schemas(generation)
             else:
                 plan = new_plan(cluster, self._folder, generation, name, self._options)
-                check_topic(cluster, plan, self._options, progress)
+                check_topic(cluster, plan, self._options, show_progress)
                 self.plans.append(plan)
         self._check_permissions()
         self._check_groups()
@@ -134,12 +133,12 @@ class RestoreRun:
                 f" {join_first(active)}, or give --without {GROUPS}"
             )
 
-    def execute(self, progress: Progress) -> None:
+    def execute(self, show_progress: Callable[[str], None]) -> None:
         cluster = self._cluster
         plans = self._unfinished_plans()
         for plan in plans:
             self._prepare_topic(plan, plan.loading_settings)
-            self._load(plan, progress)
+            self._load(plan, show_progress)
         if self._schemas_plan is not None:
             self._write_schemas(self._schemas_plan)
         self._set_offsets()
@@ -168,7 +167,7 @@ class RestoreRun:
                 return
         raise CommandError(f"topic {name} still has a partition without a leader")
 
-    def _load(self, plan: TopicPlan, progress: Progress) -> None:
+    def _load(self, plan: TopicPlan, show_progress: Callable[[str], None]) -> None:
         writer = RecordWriter(self._cluster, plan.name)
         total_count = sum(plan.counts.values())
         done_count = sum(plan.restored.values())
@@ -192,7 +191,7 @@ class RestoreRun:
                     )
                 end_offset += chunk.count
                 done_count += chunk.count
-                progress.update(f"{plan.name}: {done_count:,} records, {done_count * 100 // total_count} %")
+                show_progress(f"{plan.name}: {done_count:,} records, {done_count * 100 // total_count} %")
 
     def _write_schemas(self, plan: TopicPlan) -> None:
         if not topic_exists(self._cluster, plan.name):

@@ -5,8 +5,8 @@ from __future__ import annotations
 from bisect import bisect_left
 from collections.abc import Collection, Iterable, Iterator
 
-from pykbroker.cli.backups.folder import BackupFolder
-from pykbroker.cli.backups.manifest import Generation, Segment
+from pykbroker.tools.backups.folder import BackupFolder
+from pykbroker.tools.backups.manifest import Generation, Segment
 from pykbroker.tools.client.record_chunks import RecordChunk, estimated_size
 from pykbroker.tools.client.record_files.segment_files import batch_chunks, stored_batches
 from wire.records.batch import Codec, read_header

@@ -15,7 +15,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import closing, contextmanager
 
 from pykbroker.base.machine.files import TEMP_SUFFIX, DiskFiles
-from pykbroker.cli.backups.manifest import (
+from pykbroker.tools.backups.manifest import (
     Generation,
     InvalidManifest,
     Manifest,

@@ -27,9 +27,9 @@ from typing import TYPE_CHECKING, TypeVar
 
 from pykbroker.base.machine.clock import SystemClock
 from pykbroker.base.text.words import parse_list
-from pykbroker.cli.backups.folder import BackupFolder
-from pykbroker.cli.backups.manifest import Generation, Manifest, SavedOffset
-from pykbroker.cli.backups.source import (
+from pykbroker.tools.backups.folder import BackupFolder
+from pykbroker.tools.backups.manifest import Generation, Manifest, SavedOffset
+from pykbroker.tools.backups.source import (
     ACLS,
     EFFECTIVE_SETTINGS,
     GROUPS,
@@ -43,8 +43,7 @@ from pykbroker.cli.backups.source import (
     read_topics,
     unreachable_leaders,
 )
-from pykbroker.cli.backups.topic_copy import HistoryBroken, TopicCopy, check_continuity
-from pykbroker.cli.common.progress import Progress
+from pykbroker.tools.backups.topic_copy import HistoryBroken, TopicCopy, check_continuity
 from pykbroker.tools.client import TopicPartition
 from pykbroker.tools.client.acl_requests import has_authorizer
 from pykbroker.tools.client.cluster import Cluster
@@ -117,7 +116,7 @@ class BackupRun:
         self._current = manifest.current_generations()
         self._now_ms = SystemClock().now_ms()
 
-    def run(self, progress: Progress) -> None:
+    def run(self, show_progress: Callable[[str], None]) -> None:
         cluster = self._cluster
         self._check_cluster_id()
         topics = {
@@ -135,7 +134,7 @@ class BackupRun:
             name = next(iter(topics))
             topic = topics.pop(name)
             try:
-                copies[name] = self._copy_topic(topic, configs[name], bounds, progress)
+                copies[name] = self._copy_topic(topic, configs[name], bounds, show_progress)
                 self._report_missing_records(copies[name], bounds)
             except CommandError as error:
                 fix = "; or leave it out with --exclude-topic" if error.is_unauthorized else ""
@@ -203,7 +202,7 @@ class BackupRun:
         topic: MetadataResponseTopic,
         config: TopicConfig | CommandError,
         bounds: Bounds,
-        progress: Progress,
+        show_progress: Callable[[str], None],
     ) -> CopiedTopic:
         """Copy a topic's new records. This changes no generation of the manifest."""
         name = topic.name or ""
@@ -222,7 +221,7 @@ class BackupRun:
         def copy_into(generation: Generation, ends_previous: str | None = None) -> CopiedTopic:
             self._describe(generation, topic, config)
             copy = TopicCopy(self._cluster, self._folder, generation)
-            copy.run(starts, ends, lambda count: progress.update(f"{name}: {count:,} records"))
+            copy.run(starts, ends, lambda count: show_progress(f"{name}: {count:,} records"))
             return CopiedTopic(generation, copy.record_count, copy.may_lack_keys, ends_previous)
 
         current = self._current.get(name)

@@ -7,9 +7,9 @@ from collections.abc import Collection, Iterable
 from fnmatch import fnmatchcase
 from typing import TYPE_CHECKING, NamedTuple
 
-from pykbroker.cli.backups.manifest import SavedOffset
 from pykbroker.core.cluster.topics import OFFSETS_TOPIC, is_internal
 from pykbroker.core.security.acls import AclFilter
+from pykbroker.tools.backups.manifest import SavedOffset
 from pykbroker.tools.client.acl_requests import Acl, describe_acls
 from pykbroker.tools.client.cluster import Cluster
 from pykbroker.tools.client.config_requests import OVERRIDE_SOURCES, TOPIC

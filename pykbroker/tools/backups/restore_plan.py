@@ -8,17 +8,16 @@ has all of its records and no longer the loading settings is complete, and a rep
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from pykbroker.base.machine.clock import SystemClock
 from pykbroker.base.text.words import parse_list, pluralize
-from pykbroker.cli.backups.folder import BackupFolder
-from pykbroker.cli.backups.manifest import Generation, SavedOffset
-from pykbroker.cli.backups.saved_records import OffsetMap, SavedRecords
-from pykbroker.cli.backups.source import GROUPS, TopicConfig, read_configs
-from pykbroker.cli.common.progress import Progress
+from pykbroker.tools.backups.folder import BackupFolder
+from pykbroker.tools.backups.manifest import Generation, SavedOffset
+from pykbroker.tools.backups.saved_records import OffsetMap, SavedRecords
+from pykbroker.tools.backups.source import GROUPS, TopicConfig, read_configs
 from pykbroker.tools.client.cluster import Cluster
 from pykbroker.tools.client.config_requests import TOPIC, alter_configs
 from pykbroker.tools.client.errors import CommandError, require_success
@@ -125,7 +124,9 @@ def new_plan(
     return plan
 
 
-def check_topic(cluster: Cluster, plan: TopicPlan, options: RestoreOptions, progress: Progress) -> None:
+def check_topic(
+    cluster: Cluster, plan: TopicPlan, options: RestoreOptions, show_progress: Callable[[str], None]
+) -> None:
     """Complete the plan, or raise CommandError if the files, the cluster or the retention do not allow it."""
     topic = require_topics(cluster, [plan.name])[0] if topic_exists(cluster, plan.name) else None
     config = None if topic is None else read_config(cluster, plan.name)
@@ -138,7 +139,7 @@ def check_topic(cluster: Cluster, plan: TopicPlan, options: RestoreOptions, prog
     keep_cleanup_policy(plan, options)
 
     for number in range(plan.partition_count):
-        check_partition(plan, number, options, progress)
+        check_partition(plan, number, options, show_progress)
     if topic is not None and config is not None:
         check_existing_topic(cluster, plan, topic, config)
 
@@ -170,7 +171,9 @@ def keep_cleanup_policy(plan: TopicPlan, options: RestoreOptions) -> None:
         plan.notices.append(f"Topic {plan.name} gets {POLICY}={saved}, which was the default of its cluster.")
 
 
-def check_partition(plan: TopicPlan, number: int, options: RestoreOptions, progress: Progress) -> None:
+def check_partition(
+    plan: TopicPlan, number: int, options: RestoreOptions, show_progress: Callable[[str], None]
+) -> None:
     """Verify and count a partition's records, and map its groups' offsets."""
     saved_offsets = [each for each in plan.generation.offsets if each.partition == number]
     offset_map = OffsetMap({each.offset for each in saved_offsets})
@@ -183,7 +186,7 @@ def check_partition(plan: TopicPlan, number: int, options: RestoreOptions, progr
             retention_check.add(number, chunk)
             offset_map.add(chunk)
             newest_ms = max(newest_ms, max_timestamp_of(chunk))
-            progress.update(f"{plan.name}-{number}: {offset_map.record_count:,} records checked")
+            show_progress(f"{plan.name}-{number}: {offset_map.record_count:,} records checked")
         check_not_all_expired(plan, number, newest_ms)
     except WouldExpire as error:
         raise CommandError(f"{error}; give --set {error.setting}=-1, or a higher limit") from None
