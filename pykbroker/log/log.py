@@ -343,9 +343,10 @@ class Log:
         now_ms: int,
         limit: int | None = None,
         check_cancelled: Callable[[], None] | None = None,
+        origin: AppendOrigin = CLIENT,
     ) -> ValidatedBatch:
         """Validate a client's batch in a worker thread, and write it to a file if it is large. Raise ApiError if invalid."""
-        checked = validate_batch(records, header, self.rules, CLIENT, now_ms, limit, check_cancelled)
+        checked = validate_batch(records, header, self.rules, origin, now_ms, limit, check_cancelled)
         _, size, _ = checked
         return checked if size < LARGE_BATCH_BYTES else BatchFile(checked).write(self.files, self.path)
 

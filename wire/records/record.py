@@ -96,21 +96,24 @@ def build_batch(
     leader_epoch: int = batches.NO_LEADER_EPOCH,
     attributes: int = 0,
     log_append_time_ms: int | None = None,
+    keeps_offsets: bool = False,
 ) -> bytes:
-    """Encode a v2 batch with consecutive offsets from `base_offset`. The records' own offsets are ignored.
+    """Encode a v2 batch with consecutive offsets from `base_offset`.
 
     Args:
         attributes: The bits other than the codec, such as TRANSACTIONAL_BIT and CONTROL_BIT.
         log_append_time_ms: If given, the batch has the timestamp type LogAppendTime and this time.
+        keeps_offsets: Use the records' own offsets instead, which must ascend from `base_offset` on.
     """
     listed = list(records)
     if not listed:
         raise ValueError("a batch needs at least one record")
     base_timestamp = listed[0].timestamp
     body = bytearray()
-    for index, record in enumerate(listed):
+    deltas = [record.offset - base_offset for record in listed] if keeps_offsets else range(len(listed))
+    for delta, record in zip(deltas, listed, strict=True):
         _, timestamp, key, value, headers = record
-        write_record(body, index, timestamp - base_timestamp, key, value, headers)
+        write_record(body, delta, timestamp - base_timestamp, key, value, headers)
     compressed = compress(codec, body, level)
     max_timestamp = max([record.timestamp for record in listed])
     if log_append_time_ms is not None:
@@ -123,7 +126,7 @@ def build_batch(
         magic=batches.MAGIC_V2,
         crc=0,
         attributes=attributes | codec,
-        last_offset_delta=len(listed) - 1,
+        last_offset_delta=deltas[-1],
         base_timestamp=base_timestamp,
         max_timestamp=max_timestamp,
         producer_id=producer_id,

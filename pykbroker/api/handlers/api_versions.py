@@ -28,6 +28,7 @@ from wire.messages.api_versions import (
     FinalizedFeatureKey,
     SupportedFeatureKey,
 )
+from wire.records import gaps
 
 FIRST_WITH_FEATURES = 3
 FIRST_WITH_LEVEL_0 = 4
@@ -49,6 +50,9 @@ async def handle(ctx: Context, request: ApiVersionsRequest) -> ApiVersionsRespon
         version = request.client_software_version
         ctx.client.software = name[:MAX_SOFTWARE_NAME_LENGTH], version[:MAX_SOFTWARE_NAME_LENGTH]
         add_features(ctx, response)
+        # Only a restore asks for this extension, and an emulated release does not have it.
+        if gaps.TAG in (request.unknown_tags or ()) and ctx.broker.config.release is None:
+            response.unknown_tags = {gaps.TAG: b""}
     return response
 
 

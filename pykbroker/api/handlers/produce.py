@@ -26,15 +26,18 @@ from pykbroker.api.producing.append_loop import append_batches
 from pykbroker.api.producing.appender import Appender
 from pykbroker.api.producing.backpressure import respond_after_backlog
 from pykbroker.api.producing.responses import build_response
+from pykbroker.api.producing.restoring import RestoreAppender
 from pykbroker.api.producing.verification import verify
 from pykbroker.errors import ApiError
 from wire.messages.produce import ProduceRequest, ProduceResponse
+from wire.records import gaps
 
 
 @eager
 async def handle(ctx: Context, request: ProduceRequest) -> ProduceResponse | DelayedProduce | None:
     verification = None if request.transactional_id is None else await verify(ctx, request)
-    appender = Appender(ctx, request, verification)
+    is_restore = request.unknown_tags and gaps.TAG in request.unknown_tags
+    appender = (RestoreAppender if is_restore else Appender)(ctx, request, verification)
     await append_batches(appender)
     if appender.backlogged:
         return await ctx.run_in_task(respond_after_backlog, appender)

@@ -8,5 +8,5 @@
    requests take the same steps (api/produce_pipeline.py).
 5. responses.py builds the response.
 
-cached.py shortens these steps for the usual request with one partition.
+cached.py shortens these steps for the usual request with one partition. restoring.py extends step 2 for a restore.
 """

@@ -97,6 +97,7 @@ async def append_slow_batch(
         header,
         ctx.broker.clock.now_ms(),
         check_cancelled=partial(ctx.broker.world.threads.pause, 0),
+        origin=appender.origin,
     )
 
     with closing(TransactionGuard(ctx, appender.verification)) as guard:

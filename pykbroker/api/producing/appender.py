@@ -74,6 +74,8 @@ class Appender:
         "verification",
     )
 
+    origin = CLIENT  # for the validation
+
     def __init__(
         self, ctx: Context, request: ProduceRequest, verification: Verification | None = None
     ) -> None:
@@ -127,7 +129,13 @@ class Appender:
         now_ms = ctx.broker.clock.now_ms()
         try:
             checked = validate_batch(
-                records, header, partition.log.rules, CLIENT, now_ms, is_inline=True, cpu_clock=thread_time
+                records,
+                header,
+                partition.log.rules,
+                self.origin,
+                now_ms,
+                is_inline=True,
+                cpu_clock=thread_time,
             )
         except SlowValidation:
             return self._defer(topic, partition, records, header)

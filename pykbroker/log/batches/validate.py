@@ -18,6 +18,8 @@ The time that a batch may take there grows with its compressed size (`_slices_of
 With pykbroker.validate.all.records=false, a compressed batch is decompressed only if it needs a summary, or if its header
 could do harm (`can_trust_compressed_header`).
 
+A restore may also send the batches of wire/records/gaps.py. Their records keep their offsets, which must ascend.
+
 The checks run in Kafka's order, so that a batch with two defects gets Kafka's error code. Kafka counterparts:
 LogValidator, UnifiedLog.analyzeAndValidateRecords and ProduceRequest.validateRecords.
 """
@@ -36,6 +38,7 @@ from pykbroker.errors import ApiError, DecompressionLimitError, RecordValidation
 from pykbroker.log.batches.old_message_formats import convert_up
 from wire.errors import ErrorCode
 from wire.records import batch as batches
+from wire.records import gaps
 from wire.records.batch import (
     ATTRIBUTES_OFFSET,
     CODEC_MASK,
@@ -109,9 +112,11 @@ class AppendOrigin(Enum):
     CLIENT = auto()  # a producer: everything is validated
     # batches that the broker built: control batches are allowed, and sequences are not checked
     COORDINATOR = auto()
+    RESTORE = auto()  # like CLIENT, but the batch names its base offset, and may leave offsets unused
 
 
 CLIENT = AppendOrigin.CLIENT
+RESTORE = AppendOrigin.RESTORE
 
 
 class SlowValidation(Exception):
@@ -199,7 +204,8 @@ def validate_batch(
         ApiError: The batch is invalid. The code is the one that Kafka returns.
         SlowValidation: Only if `is_inline`.
     """
-    from_client = origin is CLIENT
+    from_client = origin is CLIENT or origin is RESTORE
+    is_sparse = False
     if is_inline and _is_slow_before_decompression(records, header):
         raise SlowValidation
     if header is None:
@@ -213,7 +219,7 @@ def validate_batch(
         size = single_batch_size(records)
     view = memoryview(records)
     if from_client:
-        if base_offset != 0:
+        if base_offset != 0 and origin is CLIENT:
             _invalid(f"the base offset of a produced batch must be 0, not {base_offset}")
         if size > rules.max_message_bytes:
             _too_large(size, rules)
@@ -226,7 +232,10 @@ def validate_batch(
             or attributes not in PLAIN_ATTRIBUTES
             or (producer_id >= 0 and sequence < 0)
         ):
-            _check_unusual_header(header)
+            if origin is RESTORE and (count == 0 or attributes & CONTROL_BIT):
+                return _validate_without_records(view[:size], header, rules, now_ms)
+            is_sparse = origin is RESTORE and 0 < count <= delta < gaps.MAX_BATCH_OFFSETS
+            _check_unusual_header(header, is_sparse)
     # A coordinator limits what it accepts, and must be able to complete it even if max.message.bytes was lowered since.
     codec = attributes & CODEC_MASK
     body = view[HEADER_SIZE:size]
@@ -239,6 +248,7 @@ def validate_batch(
         or attributes & BROKER_ONLY_BITS
         or (rules.codec is not None and codec != rules.codec)
         or timestamp - now_ms > rules.after_max_ms
+        or is_sparse
     )
     needs_parsing = from_client and (
         not codec
@@ -264,6 +274,11 @@ def validate_batch(
             raise SlowValidation
         slices = _slices_of(view[:size], header, data, rules, limit, check_cancelled)
         summary = _summarize(slices, header, rules)
+        if origin is RESTORE and (is_sparse or not summary.has_consecutive_offsets):
+            if is_inline and count > SLOW_PYTHON_RECORD_COUNT:
+                raise SlowValidation
+            _check_ascending_offsets(slices, header)
+            summary = summary._replace(has_consecutive_offsets=True)  # so that they are not renumbered
         return _apply_rules(view[:size], header, slices, summary, rules, now_ms, is_inline)
     if size > rules.segment_bytes:
         _too_large_for_segment(size, rules)
@@ -338,11 +353,43 @@ def single_batch_size(records: Buffer) -> int:
     return size
 
 
-def _check_unusual_header(header: BatchHeader) -> None:
+def _validate_without_records(
+    batch: memoryview, header: BatchHeader, rules: ValidationRules, now_ms: int
+) -> ValidatedBatch:
+    """Validate an empty batch or a closing marker of a restore. Any other control batch could end a transaction."""
+    if header.is_control:
+        expected = gaps.build_closing_marker(header.base_offset, header.max_timestamp)
+        if batch[ATTRIBUTES_OFFSET:] != expected[ATTRIBUTES_OFFSET:]:
+            _invalid("the only control batch that a restore may write is a closing marker")
+    else:
+        if header.attributes or len(batch) != HEADER_SIZE:
+            _invalid("a batch without records must have no attributes and no data")
+        if not 0 <= header.last_offset_delta < gaps.MAX_BATCH_OFFSETS:
+            _invalid(f"an empty batch must have from 1 to {gaps.MAX_BATCH_OFFSETS} offsets")
+        _check_unusual_header(header, is_sparse=True)
+    if rules.is_invalid_timestamp(header.max_timestamp, now_ms):
+        raise ApiError(
+            ErrorCode.INVALID_TIMESTAMP, _describe_invalid_timestamp(header.max_timestamp, rules, now_ms)
+        )
+    return header, len(batch), [batch[PREFIX_SIZE:]]
+
+
+def _check_ascending_offsets(slices: Iterable[RecordSlice], header: BatchHeader) -> None:
+    next_offset = header.base_offset
+    last_offset = header.last_offset
+    for record in chain.from_iterable(starmap(RawRecords, slices)):
+        if not next_offset <= record.offset <= last_offset:
+            _invalid(
+                f"a record has the offset {record.offset}, which is out of order or outside of its batch"
+            )
+        next_offset = record.offset + 1
+
+
+def _check_unusual_header(header: BatchHeader, is_sparse: bool) -> None:
     """Raise ApiError if a header that failed the fast check is invalid."""
     attributes = header.attributes
     count = header.count
-    if header.last_offset_delta + 1 != count or count <= 0:
+    if not is_sparse and (header.last_offset_delta + 1 != count or count <= 0):
         _invalid(f"the record count {count} does not match the last offset delta {header.last_offset_delta}")
     if attributes & CONTROL_BIT:
         _invalid("clients may not write control records")

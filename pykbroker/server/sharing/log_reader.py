@@ -48,7 +48,9 @@ def spans_of(data: bytes, aborted: Sequence[tuple[int, int]]) -> list[BatchSpan]
         is_aborted = header.is_transactional and header.producer_id in aborting
         if header.is_control and is_aborted and is_abort_marker(data, position, header):
             aborting.discard(header.producer_id)
-        spans.append(BatchSpan(header.base_offset, header.last_offset, is_aborted and not header.is_control))
+        # An empty batch of a restore can have millions of offsets, which a member would acknowledge one by one.
+        is_skipped = (is_aborted and not header.is_control) or not header.count
+        spans.append(BatchSpan(header.base_offset, header.last_offset, is_skipped))
     return spans
 
 
