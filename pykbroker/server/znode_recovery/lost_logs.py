@@ -25,7 +25,7 @@ from pykbroker.core.controller.partitions_without_logs import (
     without_log,
 )
 from pykbroker.log.directories import log_incarnation
-from pykbroker.log.directories.log_dir import start_errors
+from pykbroker.log.directories.log_dir import LogDir, start_errors
 from pykbroker.log.directories.log_incarnation import NO_RUN, LastRun, RunComparison
 from pykbroker.log.directories.log_manager import LogManager
 from pykbroker.server.cluster.broker_registration import already_registered
@@ -75,12 +75,8 @@ async def begin_run(
     is_shared = metadata_store.is_shared
     files = log_dirs.files
     dirs = log_dirs.dirs
-    if not is_shared and not await children(store, znodes.BROKER_TOPICS):
-        # No log can be lost yet. But a new directory may be a mount point, which only a run number would reveal later.
-        # Once the runs are numbered, a directory that misses one would look outdated.
-        are_equally_old = len({directory.is_new for directory in dirs}) == 1
-        if are_equally_old and (await last_run(store, broker_id)).run == NO_RUN:
-            return NewRun(None)
+    if not is_shared and await _needs_no_run_number(store, broker_id, dirs):
+        return NewRun(None)
     stat = await store.exists(znodes.broker_path(broker_id))
     if stat is not None and stat.ephemeral_owner not in (0, store.session_id):
         raise already_registered(broker_id)  # The logs that this process lacks say nothing about the other's.
@@ -107,6 +103,28 @@ async def begin_run(
         # Like its other runs, this one keeps the incarnation: there is no other replica to compare with.
         await record_run(store, broker_id, next_run(log_dirs, last, keeps_incarnation=True))
     return NewRun(None)
+
+
+async def _needs_no_run_number(store: Store, broker_id: int, dirs: list[LogDir]) -> bool:
+    """Return whether a standalone broker has no log to lose, and no directory that could be mistaken for another later."""
+    if await children(store, znodes.BROKER_TOPICS):
+        return False
+    if (await last_run(store, broker_id)).run != NO_RUN:
+        return False  # A directory that misses a number would look outdated.
+    if not any(directory.is_new for directory in dirs):
+        return True
+
+    # After the first startup, a new directory may be a disk or its mount point, which only a run number tells apart.
+    is_first_startup = await _controller_epoch(store) == 0
+    return is_first_startup and all(directory.is_new for directory in dirs)
+
+
+async def _controller_epoch(store: Store) -> int:
+    try:
+        data, _ = await store.get(znodes.CONTROLLER_EPOCH)
+        return znodes.parse_controller_epoch(data)
+    except znodes.MalformedZnode:  # The next controller repairs it.
+        return 0
 
 
 def next_run(log_dirs: LogManager, last: LastRun, keeps_incarnation: bool) -> NewRun:
@@ -190,9 +208,7 @@ class LostLogHandler:
         if not names:
             return
         live = await self._registered()
-        epoch = 0
-        with suppress(znodes.MalformedZnode):  # The next controller repairs it.
-            epoch = znodes.parse_controller_epoch((await self._store.get(znodes.CONTROLLER_EPOCH))[0])
+        epoch = await _controller_epoch(self._store)
         groups: list[list[Step]] = []
 
         async def plan_topic(topic: str) -> None:

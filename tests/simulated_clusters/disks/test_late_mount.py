@@ -332,6 +332,26 @@ async def test_late_mount_is_noticed_although_the_broker_had_no_topics(cluster):
 
 
 @on_cluster(UNLIMITED_RETENTION, brokers=0)
+async def test_late_mount_of_the_only_directory_is_noticed_although_the_broker_had_no_topics(cluster):
+    await start_standalone(cluster, SECOND)
+    await cluster.stop(0)
+    toggle_mount(cluster)
+    await cluster.start(0)
+    await cluster.create_topic("t", replicas=1)
+    await cluster.produce("t", *VALUES)
+
+    await cluster.stop(0)
+    toggle_mount(cluster)
+    await cluster.start(0)
+    assert cluster.partition("t", known_by=0).leader == -1
+
+    await cluster.stop(0)
+    toggle_mount(cluster)
+    await cluster.start(0)
+    assert await cluster.consume("t") == VALUES
+
+
+@on_cluster(UNLIMITED_RETENTION, brokers=0)
 async def test_topic_is_recreated_although_its_former_directory_is_full(cluster, monkeypatch):
     await start_standalone(cluster, FIRST, SECOND)
     await cluster.create_topic("t", replicas=1)
