@@ -17,6 +17,7 @@ from pykbroker.log.batches.validate import AppendOrigin
 from pykbroker.log.directories import log_incarnation, metadata_copy, move_switch
 from pykbroker.log.directories.log_dir import format_log_dir
 from pykbroker.log.directories.log_manager import LogManager
+from pykbroker.log.directories.offset_checkpoints import CheckpointJob
 from pykbroker.log.log import Log
 from pykbroker.log.segments.quarantine import Quarantine
 from pykbroker.log.verification.marking import mark_log
@@ -178,6 +179,21 @@ def recreated_log_does_not_keep_the_former_recovery_point(disk: FlushOmittingDis
     manager.checkpoint()
     manager.dirs[0].checkpoints.recovery_points.forget(("t", 0), lambda _: False)
     assert_durable(disk, "recovery-point")
+
+
+@scenario
+def recovery_point_that_a_checkpoint_has_removed_does_not_return(disk: FlushOmittingDisk) -> None:
+    manager = start_log_manager(disk, "/d")
+    points = manager.dirs[0].checkpoints.recovery_points
+    key = ("t", 0)
+    for later_checkpoints in ([], [{("other", 0): 1}]):
+        points.raise_to({key: 5})
+        for offsets in ({}, *later_checkpoints):
+            job = CheckpointJob([(points, offsets)])
+            job.run()
+            job.end()
+        points.forget(key, lambda _: False)
+        assert b"t 0 5" not in disk.after_crash().read(points.path)
 
 
 def start_after_crash(disk: MemoryDisk) -> int:

@@ -272,9 +272,8 @@ class BrokerLogs:
             return self.open_deferred(key, settings, now_ms)
         candidates = locations[:1] or self._dirs_for_new_log(key, preferred)
         for directory in self.dirs:
-            with suppress(
-                OSError
-            ):  # One full disk need not fail the creation, because an entry of 0 loses nothing.
+            # One full disk need not fail the creation, because an entry of 0 loses nothing.
+            with suppress(OSError):
                 directory.checkpoints.recovery_points.forget(key, partial(self._is_gone, topic))
         self.cap_checkpoints(key, 0)  # any checkpoint entries belong to an earlier log
         for directory in candidates[:-1]:

@@ -12,7 +12,8 @@ would then treat new records as flushed, or apply the old log start offset to th
    Only the log start offsets are synced, because nothing else has them, and they are rarely lowered.
 3. If a write in progress has a higher entry, `cap` cancels its rename.
 4. Before a log is recreated, `forget` durably removes its recovery point. A power cut can undo the creation, and an entry
-   without a log would keep the partition offline (log_incarnation.py).
+   without a log would keep the partition offline (log_incarnation.py). It can also undo a rename that has already
+   removed the entry, so the removed keys are remembered until `forget` or the next `write` syncs the directory.
 """
 
 from __future__ import annotations
@@ -37,7 +38,7 @@ NEW_SUFFIX = ".new"
 class OffsetCheckpointFile:
     """One checkpoint file. `offsets` mirrors its content, and an entry of 0 is equivalent to none."""
 
-    __slots__ = ("_directory", "_files", "_is_durable", "_name", "_next", "offsets")
+    __slots__ = ("_directory", "_files", "_is_durable", "_name", "_next", "_removed", "offsets")
 
     def __init__(self, files: Files, directory: str, name: str, is_durable: bool = False) -> None:
         self._files = files
@@ -45,6 +46,7 @@ class OffsetCheckpointFile:
         self._directory = directory
         self._name = name
         self._next: dict[TopicPartition, int] | None = None  # being written, and still valid
+        self._removed: set[TopicPartition] = set()  # by the last rename, which may not be durable yet
         self.offsets: dict[TopicPartition, int] = {}
 
     @property
@@ -67,6 +69,8 @@ class OffsetCheckpointFile:
 
     def write(self, data: bytes) -> None:
         """Write and sync the temporary file, in a worker thread."""
+        if self._removed:  # `end` replaces them.
+            self._files.sync_directory(self._directory)
         file = self._files.open(self.path + NEW_SUFFIX, create=True)
         try:
             file.truncate(0)
@@ -84,6 +88,7 @@ class OffsetCheckpointFile:
         if self._next is None:
             return False
         self._files.rename(self.path + NEW_SUFFIX, self.path)
+        self._removed = self.offsets.keys() - self._next.keys()
         self.offsets = self._next
         self._next = None
         return True
@@ -97,12 +102,12 @@ class OffsetCheckpointFile:
     ) -> None:
         """Lower the log's entry to at most `max_offset`.
 
-        A write also drops the entries for which `is_gone` is true, so that recreating a topic needs only one.
+        A write also lowers the entries for which `is_gone` is true to 0, so that recreating a topic needs only one.
         """
         if self._next is not None and self._next.get(key, 0) > max_offset:
             self._next = None
         if self.offsets.get(key, 0) > max_offset:
-            offsets = {other: offset for other, offset in self.offsets.items() if not is_gone(other)}
+            offsets = {other: 0 if is_gone(other) else offset for other, offset in self.offsets.items()}
             offsets[key] = max_offset
             self._files.atomic_write(self.path, format_offsets(offsets), durable=durable or self._is_durable)
             self.offsets = offsets
@@ -118,6 +123,9 @@ class OffsetCheckpointFile:
             }
             self._files.atomic_write(self.path, format_offsets(offsets))
             self.offsets = offsets
+        elif key in self._removed:
+            self._files.sync_directory(self._directory)
+            self._removed = set()
 
     def raise_to(self, min_offsets: dict[TopicPartition, int]) -> None:
         """Durably raise these entries. A write in progress may lack them, so its rename is cancelled."""

@@ -374,9 +374,6 @@ async def test_topic_is_recreated_although_its_former_directory_is_full(cluster,
     assert await cluster.produce("t", b"new") == 0
 
 
-@pytest.mark.xfail(
-    strict=True, reason="the power cut also undoes the checkpoint that dropped the former entry"
-)
 @on_cluster(UNLIMITED_RETENTION, brokers=0)
 async def test_topic_that_is_recreated_after_a_checkpoint_stays_online_in_a_power_cut(cluster):
     await fill(cluster, is_standalone=True)
