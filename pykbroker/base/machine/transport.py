@@ -162,6 +162,8 @@ def skip_bytes(parts: Sequence[Part], count: int) -> list[Part]:
     """Return the parts without their first `count` bytes. No data is copied."""
     for i, part in enumerate(parts):
         if count < len(part):
+            if not count:
+                return list(parts[i:])
             rest = memoryview(part)[count:] if isinstance(part, BUFFERS) else part.after(count)
             return [rest, *parts[i + 1 :]]
         count -= len(part)
@@ -169,10 +171,16 @@ def skip_bytes(parts: Sequence[Part], count: int) -> list[Part]:
 
 
 def first_bytes(parts: Sequence[Part], max_bytes: int) -> tuple[list[Buffer], int]:
-    """Return up to `max_bytes` from the start of the parts, and their total length. File regions are read."""
+    """Return up to `max_bytes` from the start of the parts, and their total length.
+
+    File regions are read. But the result ends before a later one that is longer than `max_bytes`, because
+    `Transport.send_stored` can send that without a copy.
+    """
     buffers: list[Buffer] = []
     size = 0
     for part in parts:
+        if size and len(part) > max_bytes and not isinstance(part, BUFFERS):
+            break
         count = min(len(part), max_bytes - size)
         if not isinstance(part, BUFFERS):
             buffers.append(part.read(count))

@@ -13,6 +13,7 @@ import trio.testing
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from pykbroker.base.machine.transport import first_bytes
 from pykbroker.server.net.connection import DELAYED, Connection
 from pykbroker.server.net.frame_receiver import GROW_BYTES, RECEIVE_BYTES
 from pykbroker.server.net.response_queue import PIECE_BYTES, SEND_ABOVE
@@ -262,6 +263,13 @@ def test_large_response_is_read_only_as_fast_as_it_is_sent() -> None:
     assert peer.transport.take() == whole * 2
     assert turns > 3
     assert peer.budget.total == 0
+
+
+def test_large_file_part_is_not_read_to_fill_the_first_piece() -> None:
+    reads: list[int] = []
+    region = LazyRegion(bytes(PIECE_BYTES + 1), reads)
+    assert first_bytes([b"header", region, b"tail"], PIECE_BYTES) == ([b"header"], 6)
+    assert not reads
 
 
 def test_small_response_can_have_a_file_part() -> None:
