@@ -3,7 +3,12 @@
 from __future__ import annotations
 
 from pykbroker.base.text.words import pluralize
-from pykbroker.cli.admin.lag import warn_about_lost_records, warn_about_unknown_ages, with_readable_age
+from pykbroker.cli.admin.lag import (
+    add_ages,
+    warn_about_lost_records,
+    warn_about_unknown_ages,
+    with_readable_age,
+)
 from pykbroker.cli.common.client_options import CLUSTER, OUTPUT, YES, Cluster, confirm
 from pykbroker.cli.common.command_tree import command_group
 from pykbroker.cli.common.options import argument, flag, option
@@ -16,9 +21,8 @@ from pykbroker.tools.client.group_descriptions import (
     require_inactive,
 )
 from pykbroker.tools.client.group_documents import group_document, progress_row
-from pykbroker.tools.client.group_offsets import describe_lags, set_offsets
-from pykbroker.tools.client.lag_age import with_ages
-from pykbroker.tools.client.offset_reset import plan_reset
+from pykbroker.tools.client.group_offsets import describe_lag
+from pykbroker.tools.client.offset_reset import apply_reset, plan_reset
 from pykbroker.tools.client.offset_target import parse_target
 
 RESET_TARGETS = (
@@ -55,7 +59,7 @@ def describe(
     documents = []
     for name in names:
         description = describe_group(cluster, name)
-        partitions = with_ages(cluster, describe_lags(cluster, [description]))[name]
+        [(_, partitions)] = add_ages(cluster, [(description, describe_lag(cluster, description))])
         warn_about_unknown_ages(partitions)
         rows = [progress_row(each) for each in partitions]
         if output == "json":
@@ -67,7 +71,7 @@ def describe(
             f"{name}  ({description.state.lower()}, {members}{assignor}, coordinator {description.coordinator})"
         )
         print_rows([with_readable_age(row) for row in rows], output, indent="  ")
-        warn_about_lost_records(name, [row["lag"] for row in rows])
+        warn_about_lost_records(name, partitions)
         idle = [f"{each.client_id}@{each.host}" for each in description.members if not each.partitions]
         if idle:
             print_line(f"  members without partitions: {', '.join(idle)}")
@@ -123,4 +127,4 @@ def reset(
     if not execute:
         print_notice("Nothing was changed. Add --execute to apply the reset.")
         return
-    set_offsets(cluster, name, {each.topic_partition: each.new for each in changes})
+    apply_reset(cluster, name, changes)

@@ -19,13 +19,17 @@ from pykbroker.cli.common.tables import print_line, print_rows
 from pykbroker.tools.client.errors import BrokerUnavailable, CommandError, print_notice
 from pykbroker.tools.client.group_descriptions import describe_group, find_groups, list_all_groups
 from pykbroker.tools.client.group_offsets import PartitionLag, describe_lags, total_lag
-from pykbroker.tools.client.group_requests import CONSUMING_TYPES, Group
+from pykbroker.tools.client.group_requests import CONSUMING_TYPES, SHARE_TYPE, Group
 from pykbroker.tools.client.lag_age import age_problem, oldest_age_ms, to_seconds, with_ages
 
 REFRESH_INTERVAL_S = 1.0
 UNCOMMITTED_WARNING = (
     "has no committed offset in {count} of {topic}, so all records there count as lag. The group skips them only if its"
     " consumers have auto.offset.reset=latest. Kafka's tools omit {them}."
+)
+UNSTARTED_SHARE_WARNING = (
+    "has no start offset in {count} of {topic}, so all records there count as lag. The group skips them only if it has"
+    " share.auto.offset.reset=latest. Kafka's tools omit {them}."
 )
 
 GroupLags = Sequence[tuple[Group, list[PartitionLag]]]
@@ -42,7 +46,7 @@ def lag(
     follow: bool = flag("Print the lag again whenever it changes, until Ctrl-C.", "--follow -f"),
     max_age: str | None = option(
         "AGE",
-        "Exit with 1 if an unread record is older than this, such as 90s or 5m, or if its age is unknown.",
+        "Exit with 1 if an unread record is older than this, such as 90s or 5m, if its age is unknown, or if it was lost.",
     ),
     output: str = OUTPUT,
     cluster: Cluster = CLUSTER,
@@ -92,11 +96,13 @@ def parse_max_age(text: str) -> int:
 
 
 def require_max_age(lags: GroupLags, max_age_ms: int) -> None:
-    """Raise CommandError unless the oldest unread record of each group is known to be young enough."""
+    """Raise CommandError unless each group has lost no records, and its oldest unread one is known to be young enough."""
     late = []
     for group, partitions in lags:
         age_ms = oldest_age_ms(partitions)
-        if age_ms is None:
+        if any(each.deleted or each.is_after_end for each in partitions):
+            late.append(f"{group.name} (lost records)")
+        elif age_ms is None:
             late.append(f"{group.name} (unknown)")
         elif age_ms > max_age_ms:
             late.append(f"{group.name} ({format_age(age_ms / 1000)})")
@@ -106,6 +112,16 @@ def require_max_age(lags: GroupLags, max_age_ms: int) -> None:
 
 def add_ages(cluster: Cluster, lags: GroupLags) -> GroupLags:
     aged = with_ages(cluster, {group.name: partitions for group, partitions in lags})
+
+    # Kafka Streams deletes records as soon as it has committed them, so an offset that was read earlier proves no loss.
+    suspects = [group for group, _ in lags if any(each.deleted for each in aged[group.name])]
+    if suspects:
+        for name, partitions in describe_lags(cluster, suspects).items():
+            current = {each.topic_partition: each.committed for each in partitions}
+            aged[name] = [
+                each if current.get(each.topic_partition) == each.committed else each._replace(deleted=0)
+                for each in aged[name]
+            ]
     return [(group, aged[group.name]) for group, _ in lags]
 
 
@@ -170,12 +186,13 @@ def print_lags(lags: GroupLags, output: str) -> None:
     print_rows(rows, output)
     warn_about_unknown_ages(each for _, partitions in lags for each in partitions if each.lag is not None)
     for group, partitions in lags:
-        warn_about_lost_records(group.name, [each.lag for each in partitions])
+        warn_about_lost_records(group.name, partitions)
+        template = UNSTARTED_SHARE_WARNING if group.protocol_type == SHARE_TYPE else UNCOMMITTED_WARNING
         for topic, of_topic in by_topic(partitions).items():
             if uncommitted := [each for each in of_topic if each.lag and each.committed is None]:
                 count = pluralize(len(uncommitted), "partition")
                 them = "that partition" if len(uncommitted) == 1 else "those partitions"
-                warning = UNCOMMITTED_WARNING.format(count=count, topic=topic, them=them)
+                warning = template.format(count=count, topic=topic, them=them)
                 print_notice(f"Group {escape_line(group.name)} {warning}")
     if not rows and output == "table":
         print_notice("No group has committed offsets or assigned partitions.")
@@ -196,16 +213,29 @@ def report_unknown_lags(lags: GroupLags, is_fatal: bool) -> None:
     print_notice(f"The {omission}.")
 
 
-def warn_about_lost_records(group: str, lags: Iterable[int | None]) -> None:
-    """Warn if a group's committed offsets are after the end offsets of partitions."""
-    count = sum(each is not None and each < 0 for each in lags)
-    if not count:
+def warn_about_lost_records(group: str, partitions: Sequence[PartitionLag]) -> None:
+    """Warn if a group's committed offsets are outside the logs of partitions."""
+    problems = []
+    if count := sum(each.is_after_end for each in partitions):
+        subject = f"{pluralize(count, 'partition')} end{'s' * (count == 1)}"
+        problems.append(
+            f"{subject} before the committed offset of group {escape_line(group)}: records were lost."
+        )
+    if deleted := [each for each in partitions if each.deleted]:
+        records = pluralize(sum(each.deleted for each in deleted), "record")
+        names = join_first(
+            [f"{topic}-{number}" for topic, number in (each.topic_partition for each in deleted)]
+        )
+        problems.append(
+            f"Group {escape_line(group)} has lost up to {records} of {names}, deleted before it had read them."
+        )
+    if not problems:
         return
-    problem = f"{pluralize(count, 'partition')} end{'s' * (count == 1)} before the committed offset"
+
     # Any client can choose a group's name, so the command must be safe to paste.
     name = quote_argument(group) if group.isprintable() and not group.startswith("-") else "GROUP"
     print_notice(
-        f"{problem} of group {escape_line(group)}: records were lost. Its consumers will apply auto.offset.reset."
+        f"{' '.join(problems)} Its consumers will apply auto.offset.reset."
         f" `pykbroker group reset {name} --to latest --execute` skips to new records, and `--to earliest` reads all"
         " remaining ones."
     )

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 
 from pykbroker.core.security.operations import AclOperation
+from pykbroker.tools.client.acl_requests import is_denied
 from pykbroker.tools.client.cluster import Cluster
 from pykbroker.tools.client.errors import broker_error, require_success
 from pykbroker.tools.client.group_requests import send_to_coordinator
@@ -51,8 +52,3 @@ def require_permissions(
         require_success(group, subject, "READ")
         if is_denied(AclOperation.READ, group.authorized_operations):
             raise broker_error(ErrorCode.GROUP_AUTHORIZATION_FAILED, None, subject, "READ")
-
-
-def is_denied(operation: AclOperation, authorized_operations: int) -> bool:
-    """Return whether a bit mask lacks the operation. A negative one means that the broker has not reported any."""
-    return authorized_operations >= 0 and not authorized_operations >> operation & 1

@@ -83,6 +83,11 @@ def has_authorizer(cluster: Cluster) -> bool:
     return True
 
 
+def is_denied(operation: AclOperation, authorized_operations: int) -> bool:
+    """Return whether a bit mask lacks the operation. A negative one means that the broker has not reported any."""
+    return authorized_operations >= 0 and not authorized_operations >> operation & 1
+
+
 def fields(names: Sequence[str], values: Sequence[object]) -> dict[str, Any]:
     return dict(zip(names, values, strict=True))
 

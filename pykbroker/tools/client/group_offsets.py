@@ -51,6 +51,7 @@ class PartitionLag(NamedTuple):
         lag: The number of unconsumed records, or None if it is unknown. Without a commit, all records count. It is
             negative if the log ends before the committed offset, which means that records were lost.
         age_ms: The age of the oldest unread record, or None if it is unknown. `with_ages` sets it, or else `age_problem`.
+        deleted: The number of offsets that were deleted before the group had read them. `with_ages` sets it.
     """
 
     topic_partition: TopicPartition
@@ -61,6 +62,7 @@ class PartitionLag(NamedTuple):
     leader_epoch: int | None = None
     age_ms: int | None = None
     age_problem: str | None = None
+    deleted: int = 0
 
     @property
     def position(self) -> int | None:
@@ -70,6 +72,11 @@ class PartitionLag(NamedTuple):
         if self.end is None or self.lag is None:
             return None
         return self.end - self.lag
+
+    @property
+    def is_after_end(self) -> bool:
+        """Whether the log ends before the committed offset."""
+        return self.lag is not None and self.lag < 0
 
     @property
     def kafka_lag(self) -> int | None:
@@ -169,7 +176,7 @@ def describe_lags(
             group_partitions[name] |= {(topic, each.partition_index) for each in topics[topic].partitions}
     ends = list_offsets(cluster, [*topics.values()], LATEST, skip_errors=skip_errors)
     uncommitted_topics = {
-        topic for name in consumers for topic, _ in group_partitions[name] - commits[name].keys()
+        topic for name in commits for topic, _ in group_partitions[name] - commits[name].keys()
     }
     starts = list_offsets(
         cluster,

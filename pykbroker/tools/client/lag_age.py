@@ -1,8 +1,12 @@
 """Consumer lag as a time: the age of the oldest record that a group has not read.
 
 No request returns the timestamp at an offset, so the client fetches the records at the groups' positions. The age is the
-time since the timestamp of the first one. A group that has no record left to read is 0 ms late.
+time since the oldest timestamp among the first unread records. A group that has no record left to read is 0 ms late.
 
+- Producers set the timestamps, so the very first unread record may have a wrong one. The search therefore also considers the
+  next records of the same response, and skips those whose timestamp is in the future.
+- A committed offset before the log start offset means that unread records were deleted. But a consumer need not commit the
+  transaction marker after its last record. So one deleted offset counts only if a non-transactional batch follows it.
 - Transaction markers and aborted records are skipped, because a consumer never has to process them. So the search reads
   with `read_committed`. If it finds nothing before the last stable offset, it continues with `read_uncommitted`: a
   group that waits for an open transaction is late too.
@@ -16,6 +20,7 @@ batches of 50 KiB. The second one asks for 64 KiB of those 10.
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from collections import defaultdict, deque
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
@@ -28,33 +33,43 @@ from pykbroker.tools.client.group_offsets import PartitionLag, existing_topics
 from pykbroker.tools.client.topic_lookup import EARLIEST, list_offsets, partitions_by_key
 from wire.errors import WireError
 from wire.messages.fetch import FetchPartition, FetchRequest, FetchTopic, PartitionData
-from wire.records.visible import next_fetch_offset, visible_records
+from wire.records.record import Record
+from wire.records.visible import next_fetch_offset, stored_batches_in, visible_records
 
 FIRST_PARTITION_BYTES = 16 * 1024  # the default batch size of Java's producer
 GROWTH_FACTOR = 4
 MAX_FETCH_BYTES = 16 * 1024 * 1024
 TIMEOUT_MS = 60_000
+MAX_CLOCK_SKEW_MS = 60_000  # A timestamp that is further ahead of this machine's clock is in the future.
+COMPARED_OFFSETS = 100  # from each position on
+MAX_FUTURE_RECORDS = 10_000
 
 
 @dataclass(eq=False)
 class PartitionSearch:
-    """The search for the first record at or after each of several positions in one partition.
+    """The search for the oldest timestamp at or after each of several positions in one partition.
 
     Attributes:
         pending: The positions whose record has not been found yet, in ascending order.
         timestamps: The result for each of the other positions, which is None if no record follows it.
         scanned: No pending position has its record before this offset.
+        max_timestamp: A later timestamp is in the future.
+        starts_without_transaction: The first batch of the log was fetched, and is not transactional.
         problem: Why the search has failed for the pending positions.
     """
 
     topic_partition: TopicPartition
     leader: int
+    log_start: int
     end: int
+    max_timestamp: int
     pending: deque[int]
     timestamps: dict[int, int | None]
     scanned: int
     max_bytes: int = FIRST_PARTITION_BYTES
     committed_only: bool = True
+    future_records: int = 0
+    starts_without_transaction: bool = False
     problem: str | None = None
 
     @property
@@ -77,18 +92,20 @@ class PartitionSearch:
         fetch_offset = self.fetch_offset
         try:
             self.scanned = max(fetch_offset, next_fetch_offset(data))
-            for record in visible_records(data, aborted):
-                while self.pending and record.offset >= max(self.pending[0], fetch_offset):
-                    self.timestamps[self.pending.popleft()] = record.timestamp
-                if not self.pending:
-                    return
+            if fetch_offset == self.log_start:
+                self.starts_without_transaction = starts_without_transaction(data)
+            self._settle(self._unread_records(visible_records(data, aborted), fetch_offset))
         except WireError as error:
             self.problem = f"cannot decode the records of {self.topic_partition[0]}: {error}"
             return
 
+        if not self.pending:
+            return
         if self.fetch_offset >= self.end:
             self.timestamps.update(dict.fromkeys(self.pending))
             self.pending.clear()
+        elif self.future_records > MAX_FUTURE_RECORDS:
+            self.problem = f"the next records of {self.topic_partition[0]} have timestamps in the future"
         elif self.committed_only and self.fetch_offset >= row.last_stable_offset:
             self.committed_only = False
         elif self.scanned == fetch_offset and self.max_bytes == MAX_FETCH_BYTES:
@@ -97,15 +114,53 @@ class PartitionSearch:
         elif self.scanned >= self.pending[0]:  # Otherwise the next fetch starts at another group's position.
             self.max_bytes = min(self.max_bytes * GROWTH_FACTOR, MAX_FETCH_BYTES)
 
+    def _unread_records(self, records: Iterable[Record], fetch_offset: int) -> list[Record]:
+        """Return the records that can settle a pending position."""
+        unread = []
+        stop_offset = None
+        for record in records:
+            if stop_offset is not None and record.offset >= stop_offset:
+                break
+            if record.offset < fetch_offset:
+                continue
+            if record.timestamp > self.max_timestamp:
+                self.future_records += 1
+                continue
+            unread.append(record)
+            if stop_offset is None and record.offset >= self.pending[-1]:
+                stop_offset = record.offset + COMPARED_OFFSETS
+        return unread
+
+    def _settle(self, records: Sequence[Record]) -> None:
+        offsets = [record.offset for record in records]
+        while self.pending and offsets and self.pending[0] <= offsets[-1]:
+            position = self.pending.popleft()
+            first = bisect_left(offsets, position)
+            stop = bisect_left(offsets, offsets[first] + COMPARED_OFFSETS)
+            timestamps = [record.timestamp for record in records[first:stop] if record.timestamp >= 0]
+            self.timestamps[position] = min(timestamps, default=-1)
+
+    def deleted_after(self, committed: int) -> int:
+        """Return the number of offsets from a committed one on that were deleted, unless that may be only a marker."""
+        count = max(self.log_start - committed, 0)
+        may_be_marker = count == 1 and not self.starts_without_transaction
+        return 0 if may_be_marker else count
+
+
+def starts_without_transaction(data: bytes) -> bool:
+    for _, _, header, _ in stored_batches_in(data, ()):
+        return header is None or not header.is_transactional
+    return False
+
 
 def with_ages(
     cluster: Cluster, lags: Mapping[str, Sequence[PartitionLag]], timeout_ms: int = TIMEOUT_MS
 ) -> dict[str, list[PartitionLag]]:
-    """Return the result of `describe_lags` with each partition's `age_ms`, or else its `age_problem`."""
+    """Return the result of `describe_lags` with each partition's `deleted`, and its `age_ms` or else its `age_problem`."""
     lagging = [each for partitions in lags.values() for each in partitions if (each.lag or 0) > 0]
-    searches = start_searches(cluster, lagging)
-
     clock = SystemClock()
+    searches = start_searches(cluster, lagging, max_timestamp=clock.now_ms() + MAX_CLOCK_SKEW_MS)
+
     deadline_ms = clock.monotonic_ms() + timeout_ms
     while running := [each for each in searches.values() if each.is_running]:
         if clock.monotonic_ms() > deadline_ms:
@@ -126,7 +181,7 @@ def with_ages(
 
 
 def start_searches(
-    cluster: Cluster, lagging: Iterable[PartitionLag]
+    cluster: Cluster, lagging: Iterable[PartitionLag], max_timestamp: int
 ) -> dict[TopicPartition, PartitionSearch]:
     """Return a search for each of these partitions whose leader reports its log start offset."""
     positions: dict[TopicPartition, set[int]] = defaultdict(set)
@@ -144,7 +199,9 @@ def start_searches(
         tp: PartitionSearch(
             topic_partition=tp,
             leader=metadata[tp].leader_id,
+            log_start=log_starts[tp],
             end=ends[tp],
+            max_timestamp=max_timestamp,
             pending=deque(sorted(positions[tp])),
             timestamps={},
             scanned=log_starts[tp],
@@ -199,6 +256,8 @@ def with_age(partition: PartitionLag, search: PartitionSearch | None, now_ms: in
         return partition._replace(age_ms=0)
     if search is None or partition.position is None:
         return partition._replace(age_problem=f"{topic}-{number} has no available leader")
+    if partition.committed is not None:
+        partition = partition._replace(deleted=search.deleted_after(partition.committed))
     if partition.position not in search.timestamps:
         return partition._replace(age_problem=search.problem)
 

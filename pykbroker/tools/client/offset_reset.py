@@ -1,18 +1,27 @@
-"""Planning an offset reset, for `pykbroker group reset` and Kafka's group scripts."""
+"""Planning and applying an offset reset, for `pykbroker group reset` and Kafka's group scripts."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
-from pykbroker.base.text.words import strip_list_spaces
+from pykbroker.base.text.words import join_first, strip_list_spaces
+from pykbroker.core.security.operations import AclOperation
 from pykbroker.tools.client import TopicPartition
+from pykbroker.tools.client.acl_requests import is_denied
 from pykbroker.tools.client.cluster import Cluster
-from pykbroker.tools.client.errors import CommandError
+from pykbroker.tools.client.errors import CommandError, broker_error
 from pykbroker.tools.client.group_descriptions import describe_group, find_group, require_inactive
-from pykbroker.tools.client.group_offsets import committed_offsets, current_offsets, existing_topics
+from pykbroker.tools.client.group_offsets import (
+    committed_offsets,
+    current_offsets,
+    existing_topics,
+    set_offsets,
+)
 from pykbroker.tools.client.offset_target import Target, resolve_target
 from pykbroker.tools.client.topic_lookup import require_leaders, require_topics
+from wire.errors import ErrorCode
+from wire.messages.metadata import MetadataRequest, MetadataRequestTopic
 
 if TYPE_CHECKING:
     from collections.abc import Set as AbstractSet
@@ -104,3 +113,39 @@ def plan_reset(
                 )
             )
     return steps
+
+
+def apply_reset(cluster: Cluster, name: str, changes: Sequence[OffsetChange]) -> None:
+    """Set the new offsets. A coordinator accepts or rejects each by itself, so an error says which ones have changed."""
+    require_read_permission(cluster, {each.topic_partition[0] for each in changes})
+    try:
+        set_offsets(cluster, name, {each.topic_partition: each.new for each in changes})
+    except CommandError as error:
+        raise CommandError(
+            f"{error}; {describe_partial_reset(cluster, name, changes)}", error.exit_code
+        ) from None
+
+
+def require_read_permission(cluster: Cluster, topics: Iterable[str]) -> None:
+    """Raise CommandError if the cluster reports that the user may not read one of the topics."""
+    request = MetadataRequest(
+        topics=[MetadataRequestTopic(name=topic) for topic in sorted(topics)],
+        allow_auto_topic_creation=False,
+        include_topic_authorized_operations=True,
+    )
+    for topic in cluster.metadata(request).topics:
+        if is_denied(AclOperation.READ, topic.topic_authorized_operations):
+            subject = f"no offset was changed, because of topic {topic.name}"
+            raise broker_error(ErrorCode.TOPIC_AUTHORIZATION_FAILED, None, subject, "READ")
+
+
+def describe_partial_reset(cluster: Cluster, name: str, changes: Sequence[OffsetChange]) -> str:
+    try:
+        group = find_group(cluster, name)
+        current = current_offsets(cluster, group) if group else {}
+    except CommandError:
+        return "some offsets may have changed, which `pykbroker group describe` shows"
+    changed = [each.topic_partition for each in changes if current.get(each.topic_partition) != each.current]
+    if not changed:
+        return "no offset was changed"
+    return f"the offsets of {join_first([f'{topic}-{number}' for topic, number in changed])} were changed"

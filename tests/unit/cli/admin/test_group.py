@@ -17,6 +17,7 @@ from pykbroker.base.processes.programs import quote_argument
 from pykbroker.base.text.terminal import escape_line
 from pykbroker.cli.admin import lag
 from pykbroker.testing import Broker
+from pykbroker.tools.client import group_offsets
 from pykbroker.tools.client.cluster import Cluster
 from pykbroker.tools.client.errors import CommandError
 from pykbroker.tools.client.group_offsets import MAX_OFFSETS_PER_COMMIT, commit
@@ -335,6 +336,18 @@ def test_share_group_is_described_and_reset(run: Run, broker: Broker) -> None:
     assert run("lag", "--output", "json").json == [lag_row | {"age_seconds": ANY}]
     assert run("group", "delete", "workers", "--yes").code == 0
     assert run("groups").out == ""
+
+
+def test_partition_of_a_share_group_without_a_start_offset_has_a_lag(run, broker, monkeypatch):
+    """Kafka stores the start offset only with the first acknowledgement."""
+    broker.produce("orders", "a")
+    member = SimpleNamespace(partitions=[("orders", 0)])
+    group = SimpleNamespace(name="workers", state="Stable", protocol_type="share", members=[member])
+    monkeypatch.setattr(lag, "describe_group", lambda *_: group)
+    monkeypatch.setattr(group_offsets, "start_offsets", lambda *_: {})
+    done = run("lag", "workers", "--output", "json")
+    assert (done.code, done.json[0]["lag"]) == (0, 1)
+    assert "has no start offset in 1 partition of orders" in done.err
 
 
 def test_invalid_reset_target_lists_the_values_of_the_help(run: Run, run_plain: Run) -> None:

@@ -34,6 +34,14 @@ def ages(run):
     return {row["group"]: row["age_seconds"] for row in run("lag", "--output", "json").json}
 
 
+def delete_records(run, tmp_path, offset):
+    file = tmp_path / "offsets.json"
+    file.write_text(
+        f'{{"version": 1, "partitions": [{{"topic": "orders", "partition": 0, "offset": {offset}}}]}}'
+    )
+    assert run("kafka-delete-records", "--offset-json-file", str(file)).code == 0
+
+
 def write_transaction(producer, age_s):
     producer.begin_transaction()
     producer.produce("orders", "a", timestamp=seconds_ago(age_s))
@@ -89,12 +97,81 @@ def test_deleted_records_are_skipped(run, broker, tmp_path):
         broker.produce("orders", "a", timestamp_ms=seconds_ago(age_s))
     commit_offsets(broker, "readers", 0)
     for offset, age_s in ((1, 200), (2, 0)):
-        file = tmp_path / "offsets.json"
-        file.write_text(
-            f'{{"version": 1, "partitions": [{{"topic": "orders", "partition": 0, "offset": {offset}}}]}}'
-        )
-        assert run("kafka-delete-records", "--offset-json-file", str(file)).code == 0
+        delete_records(run, tmp_path, offset)
         assert ages(run) == {"readers": age_s}
+
+
+@pytest.mark.parametrize(("log_start", "lost"), [(2, "1 record"), (4, "3 records")])
+def test_deleted_unread_records_fail_the_check(run, broker, tmp_path, log_start, lost):
+    for _ in range(4):
+        broker.produce("orders", "a", timestamp_ms=seconds_ago(1))
+    commit_offsets(broker, "stopped", 1)
+    commit_offsets(broker, "current", log_start)
+    delete_records(run, tmp_path, log_start)
+
+    shown = run("lag", "--max-age", "5m")
+    assert shown.code == 1
+    assert f"stopped has lost up to {lost} of orders-0" in shown.err
+    assert shown.err.endswith("for stopped (lost records)\n")
+    assert lost in run("group", "describe", "stopped").err
+    assert run("lag").code == 0
+
+
+def test_offset_after_the_end_fails_the_check(run, broker):
+    broker.produce("orders", "a", timestamp_ms=seconds_ago(1))
+    commit_offsets(broker, "readers", 2)
+    shown = run("lag", "--max-age", "5m")
+    assert (shown.code, "ends before the committed offset" in shown.err) == (1, True)
+
+
+def test_deleted_marker_is_no_loss(run, broker, tmp_path):
+    broker.create_topic("orders")
+    producer = Producer(broker.client_settings() | {"transactional.id": "writer"})
+    producer.init_transactions(DEADLINE_S)
+    write_transaction(producer, 500)
+    producer.commit_transaction(DEADLINE_S)
+    commit_offsets(broker, "readers", 1)
+    eventually(lambda: run("lag", "--output", "json").json[0]["lag"] == 1)
+    delete_records(run, tmp_path, 2)
+    assert run("lag", "--max-age", "5m").code == 0
+
+    write_transaction(producer, 1)
+    producer.commit_transaction(DEADLINE_S)
+    assert run("lag", "--max-age", "5m").code == 0
+
+
+def test_records_that_are_committed_and_deleted_during_the_check_are_no_loss(
+    run, broker, tmp_path, monkeypatch
+):
+    for _ in range(3):
+        broker.produce("orders", "a", timestamp_ms=seconds_ago(1))
+    commit_offsets(broker, "readers", 0)
+    delete_records(run, tmp_path, 2)
+    start_searches = lag_age.start_searches
+
+    def commit_first(*arguments, **options):
+        commit_offsets(broker, "readers", 2)
+        return start_searches(*arguments, **options)
+
+    monkeypatch.setattr(lag_age, "start_searches", commit_first)
+    assert run("lag", "--max-age", "5m").code == 0
+
+
+@pytest.mark.parametrize(("first_age_s", "size"), [(-3000, 1), (-3000, 100_000), (1, 1)])
+def test_one_wrong_timestamp_does_not_hide_late_records(run, broker, first_age_s, size):
+    broker.produce("orders", bytes(size), timestamp_ms=seconds_ago(first_age_s))
+    broker.produce("orders", "a", timestamp_ms=seconds_ago(400))
+    commit_offsets(broker, "readers", 0)
+    assert ages(run) == {"readers": 400}
+
+
+def test_age_is_unknown_after_many_timestamps_in_the_future(run, broker, monkeypatch):
+    monkeypatch.setattr(lag_age, "MAX_FUTURE_RECORDS", 0)
+    for _ in range(2):
+        broker.produce("orders", bytes(100_000), timestamp_ms=seconds_ago(-3000))
+    commit_offsets(broker, "readers", 0)
+    shown = run("lag", "--max-age", "5m")
+    assert (shown.code, "timestamps in the future" in shown.err) == (1, True)
 
 
 def test_many_partitions_take_few_fetches_even_with_large_batches(run, broker):
