@@ -51,6 +51,14 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations: {summary: "Group {{ $labels.consumergroup }} has a lag of {{ $value }} in {{ $labels.topic }}, and its offsets do not advance."}
+      - alert: ConsumerGroupNeverCommitted
+        # Only new records count, because a consumer with auto.offset.reset=latest skips the old ones without a commit.
+        expr: >-
+          max by (consumergroup, topic, partition) (pykbroker_consumergroup_uncommitted_partition_records)
+          > min by (consumergroup, topic, partition) (min_over_time(pykbroker_consumergroup_uncommitted_partition_records[1d]))
+        for: 10m
+        labels: {severity: warning}
+        annotations: {summary: "{{ $labels.topic }}-{{ $labels.partition }} has new records, but group {{ $labels.consumergroup }} has never committed an offset there."}
       - alert: ReplicaDamaged
         expr: pykbroker_log_damaged > 0
         labels: {severity: warning}

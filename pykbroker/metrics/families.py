@@ -114,18 +114,23 @@ def group_metrics(survey: MetricsSnapshot) -> Iterator[Family]:
     )
     yield gauge(
         "kafka_consumergroup_lag",
-        "The partition's high watermark minus the group's committed offset, or minus the log start offset without one.",
+        "The partition's high watermark minus the group's committed offset.",
         by_partition((row, lags(row, survey.bounds).items()) for row in survey.offsets),
     )
     yield gauge(
         "kafka_consumergroup_current_offset_sum",
         "Sum of the group's committed offsets over the topic's partitions.",
-        ((row.labels, sum(row.committed.values())) for row in survey.offsets),
+        ((row.labels, sum(row.committed.values())) for row in survey.offsets if row.committed),
     )
     yield gauge(
         "kafka_consumergroup_lag_sum",
-        "Sum of the group's lag over the topic's partitions.",
+        "Sum of the group's lag over the topic's partitions that have a committed offset.",
         lag_sums(survey),
+    )
+    yield gauge(
+        "pykbroker_consumergroup_uncommitted_partition_records",
+        "Number of records in a partition of the group's topics for which it has no committed offset.",
+        by_partition((row, uncommitted_records(row, survey.bounds).items()) for row in survey.offsets),
     )
 
 
@@ -138,21 +143,27 @@ def by_partition(rows: Iterable[tuple[OffsetsRow, Iterable[tuple[int, int]]]]) -
 
 def lags(row: OffsetsRow, bounds: LogBounds) -> dict[int, int]:
     """Return the lag of each partition whose offsets are known. A commit can be newer than those, so 0 is the minimum."""
-    starts = bounds.starts[row.topic]
     ends = bounds.high_watermarks[row.topic]
-    positions = row.committed | {index: starts[index] for index in row.uncommitted if index in starts}
     return {
         index: max(ends[index] - position - row.done.get(index, 0), 0)
-        for index, position in positions.items()
+        for index, position in row.committed.items()
         if index in ends
     }
+
+
+def uncommitted_records(row: OffsetsRow, bounds: LogBounds) -> dict[int, int]:
+    """Return the number of records in each partition without a commit whose offsets are known."""
+    starts = bounds.starts[row.topic]
+    ends = bounds.high_watermarks[row.topic]
+    known = [index for index in row.uncommitted if index in starts and index in ends]
+    return {index: max(ends[index] - starts[index], 0) for index in known}
 
 
 def lag_sums(survey: MetricsSnapshot) -> Iterator[Sample]:
     """Yield the sums whose parts are all known. Any other would fall although nothing was consumed."""
     for row in survey.offsets:
         known = lags(row, survey.bounds)
-        if len(known) == len(row.committed) + len(row.uncommitted):
+        if row.committed and len(known) == len(row.committed):
             yield row.labels, sum(known.values())
 
 

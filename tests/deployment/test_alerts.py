@@ -66,7 +66,7 @@ CASES = {
 
 WARNINGS = (
     "NodeDown VoterOutOfSync UnderReplicatedPartitions ReplicaDamaged DiskAlmostFull CertificateExpiresSoon"
-    " BrokerSaturated ReplicaRepaired ConsumerGroupStalled"
+    " BrokerSaturated ReplicaRepaired ConsumerGroupStalled ConsumerGroupNeverCommitted"
 )
 
 
@@ -108,7 +108,11 @@ def promtool(tmp_path):
 def test_every_rule_fires_in_a_case():
     (group,) = yaml.safe_load(RULES.read_text())["groups"]
     tested = {name for _, alerts in CASES.values() for name in alerts.split()}
-    assert {rule["alert"] for rule in group["rules"]} == tested | {"ReplicaRepaired", "ConsumerGroupStalled"}
+    assert {rule["alert"] for rule in group["rules"]} == tested | {
+        "ReplicaRepaired",
+        "ConsumerGroupStalled",
+        "ConsumerGroupNeverCommitted",
+    }
 
 
 def test_repair_alert_fires_for_a_day_even_after_a_restart(promtool):
@@ -139,6 +143,13 @@ def test_idle_group_fires_only_if_it_does_not_commit_new_records(promtool):
     offsets = [7] * 22 + [8] * 21
     minutes = [(LEADER | coordinator(*each),) for each in zip(lags, offsets, strict=True)]
     promtool(minutes, [firing(19, ""), firing(21, ""), firing(41, ""), firing(42, "ConsumerGroupStalled")])
+
+
+def test_partition_without_a_commit_fires_only_after_it_receives_records(promtool):
+    counts = [100] * 20 + [101] * 12
+    minutes = [(LEADER | {"pykbroker_consumergroup_uncommitted_partition_records": each},) for each in counts]
+    expected = {19: "", 29: "", 30: "ConsumerGroupNeverCommitted", 32: ""}
+    promtool([*minutes, (LEADER,)], [firing(minute, alerts) for minute, alerts in expected.items()])
 
 
 @pytest.mark.parametrize(("nodes", "alerts"), CASES.values(), ids=CASES)

@@ -80,10 +80,14 @@ async def test_lag_counts_partitions_without_a_commit_and_has_no_partial_sum(clu
     async with await cluster.connect(coordinator) as client:
         await commit(client, "readers", "orders", 0, partition=1)
     page = await scrape(cluster.network, f"b{coordinator}")
-    assert sorted(page.samples["kafka_consumergroup_lag"].values()) == [0, 2]
-    assert page.value("kafka_consumergroup_lag_sum", consumergroup="readers", topic="orders") == 2
+    uncommitted = "pykbroker_consumergroup_uncommitted_partition_records"
+    assert page.value(uncommitted, consumergroup="readers", topic="orders", partition="0") == 2
+    assert page.label_values("kafka_consumergroup_lag", "partition") == {"1"}
+    assert page.value("kafka_consumergroup_lag_sum", consumergroup="readers", topic="orders") == 0
     assert page.label_values("kafka_consumergroup_current_offset", "partition") == {"1"}
 
+    async with await cluster.connect(coordinator) as client:
+        await commit(client, "readers", "orders", 1, partition=0)
     cluster.kill(other)
     page = await scrape(cluster.network, f"b{coordinator}")
     assert page.label_values("kafka_consumergroup_lag", "partition") == {"1"}

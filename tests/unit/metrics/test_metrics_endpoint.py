@@ -376,8 +376,10 @@ async def test_group_that_has_never_committed_lags_by_the_whole_log(world: Memor
             **member,
         )
         metrics = await scrape(world.host("client").world.network, "b0")
-    assert metrics.label_values("kafka_consumergroup_lag_sum", "topic") == {"orders"}
-    assert metrics.value("kafka_consumergroup_lag_sum", consumergroup="readers", topic="orders") == 2
+    name = "pykbroker_consumergroup_uncommitted_partition_records"
+    assert metrics.label_values(name, "topic") == {"orders"}
+    assert metrics.value(name, consumergroup="readers", topic="orders", partition="0") == 2
+    assert not metrics.samples.get("kafka_consumergroup_lag_sum")
 
 
 @in_world()
