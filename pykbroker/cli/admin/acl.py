@@ -17,6 +17,7 @@ from pykbroker.core.security.acls import (
     AclEntry,
     AclFilter,
     ResourcePattern,
+    parse_network,
 )
 from pykbroker.core.security.operations import SUPPORTED_OPERATIONS, AclOperation, ResourceType
 from pykbroker.core.security.quota_entities import is_address
@@ -32,6 +33,9 @@ from pykbroker.tools.client.acl_requests import (
 )
 from pykbroker.tools.client.errors import CommandError, print_notice
 from pykbroker.tools.client.settings import read_client_settings
+from wire.messages.streams_group_topology_description_update import (
+    StreamsGroupTopologyDescriptionUpdateRequest,
+)
 
 OPERATION_NAMES = ["all", *(each.name.lower().replace("_", "-") for each in AclOperation)]
 ACLS_PER_REQUEST = 1000  # A KRaft controller rejects a request that writes more than 10,000 records.
@@ -178,11 +182,8 @@ def add_acls(cluster: Cluster, permission: str, rule: NewAcl) -> None:
         raise CommandError(f"give an operation after {rule.user}: {', '.join(OPERATION_NAMES)}", exit_code=2)
     if not principal.removeprefix("User:").strip():
         raise CommandError("give a user name, or '*' for all users", exit_code=2)
-    if host not in (None, WILDCARD_HOST) and not is_address(host):
-        raise CommandError(
-            f"{host!r} is not an IP address; brokers do not match host names, so the ACL would never apply",
-            exit_code=2,
-        )
+    if host is not None:
+        check_host(cluster, host)
     if not patterns:
         raise CommandError("give a resource: --topic, --group, --transactional-id or --cluster", exit_code=2)
     for pattern in patterns:
@@ -201,6 +202,26 @@ def add_acls(cluster: Cluster, permission: str, rule: NewAcl) -> None:
     ]
     create_acls(cluster, acls)
     print_rows([acl_row(each) for each in acls], "table")
+
+
+def check_host(cluster: Cluster, host: str) -> None:
+    """Raise CommandError if an ACL with this host would never apply."""
+    if "/" in host:
+        try:
+            parse_network(host)
+        except ValueError as error:
+            raise CommandError(f"--host: {error}", exit_code=2) from None
+        # An older Kafka would store the network and match no client with it. This API came with the same release.
+        if not cluster.supports(StreamsGroupTopologyDescriptionUpdateRequest):
+            raise CommandError(
+                f"--host {host}: a network needs pykbroker or Kafka 4.4, so the ACL would never apply; give each address",
+                exit_code=2,
+            )
+    elif host != WILDCARD_HOST and not is_address(host):
+        raise CommandError(
+            f"{host!r} is not an IP address; brokers do not match host names, so the ACL would never apply",
+            exit_code=2,
+        )
 
 
 def principal_of(user: str) -> str:

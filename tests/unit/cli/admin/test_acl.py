@@ -80,10 +80,7 @@ def test_usage_errors_name_the_cause(run: Run) -> None:
     ("arguments", "expected"),
     [
         (["reader", "read", "--topic", "orders", "--host", "localhost"], "'localhost' is not an IP address"),
-        (
-            ["reader", "read", "--topic", "orders", "--host", "10.0.0.0/8"],
-            "'10.0.0.0/8' is not an IP address",
-        ),
+        (["reader", "read", "--topic", "orders", "--host", "10.0.0.0/x"], "is not a valid network"),
         (["", "read", "--topic", "orders"], "give a user name"),
         (["User: ", "read", "--topic", "orders"], "give a user name"),
     ],
@@ -228,3 +225,20 @@ def test_authorization_error_names_the_missing_permission(
         run_plain("acl", "allow", "other", "all", "--group", "*", *where)
         run_plain("acl", "allow", "other", "all", "--cluster", *where)
         assert f"the user needs the {permission}; " in run_plain(*command.split(), *where).err
+
+
+@pytest.mark.parametrize(
+    ("network", "code"), [("10.0.0.0/8", 0), ("fd00::/8", 0), ("10.0.0.0/33", 2), ("example/8", 2)]
+)
+def test_host_can_be_a_network(run: Run, network: str, code: int) -> None:
+    assert run("acl", "allow", "office", "read", "--topic", "orders", "--host", network).code == code
+    listed = run("acl", "list", "--user", "office", "--output", "json").json
+    assert (network in [row["host"] for row in listed]) == (code == 0)
+
+
+def test_network_is_rejected_if_the_cluster_would_never_match_it(run_plain: Run) -> None:
+    with Broker(AUTHORIZER, emulate="4.3") as older:
+        rule = ["office", "read", "--topic", "orders", "--host", "10.0.0.0/8"]
+        done = run_plain("acl", "deny", *rule, "--bootstrap-server", older.bootstrap_servers)
+    assert done.code == 2
+    assert "needs pykbroker or Kafka 4.4" in done.err
