@@ -13,6 +13,7 @@ from pykbroker.core.security.scram_limits import MECHANISM_IDS, WARNING_PREFIX
 from pykbroker.errors import ExitCode
 from pykbroker.tools.client.cluster import Cluster
 from pykbroker.tools.client.errors import CommandError, print_notice
+from wire.errors import ErrorCode
 from wire.messages.alter_user_scram_credentials import (
     AlterUserScramCredentialsRequest,
     ScramCredentialDeletion,
@@ -32,7 +33,7 @@ def upsert_credentials(
 ) -> None:
     """Create or replace a user's credentials for these mechanisms, or for all if none is given."""
     rows = []
-    for mechanism in mechanisms or MECHANISM_CODES:
+    for mechanism in dict.fromkeys(mechanisms or MECHANISM_CODES):
         salt = make_salt(SystemClock().random_bytes(SALT_BYTES))
         salted = salted_password(mechanism, password, salt, iterations)
         rows.append(
@@ -71,7 +72,23 @@ def describe_credentials(cluster: Cluster, *names: str) -> dict[str, dict[str, i
 
 
 def alter_credentials(cluster: Cluster, request: AlterUserScramCredentialsRequest) -> None:
+    """Apply the changes of one user, atomically if the cluster can."""
     response = cluster.send_to_controller(request)
+    singles = [AlterUserScramCredentialsRequest(upsertions=[each]) for each in request.upsertions]
+    singles += [AlterUserScramCredentialsRequest(deletions=[each]) for each in request.deletions]
+    if len(singles) > 1 and any(row.error_code == ErrorCode.DUPLICATE_RESOURCE for row in response.results):
+        # A KRaft controller accepts only one change of a user in a request.
+        for index, single in enumerate(singles):
+            try:
+                alter_credentials(cluster, single)
+            except CommandError as error:
+                if not index:
+                    raise
+                raise CommandError(
+                    f"{error}; the credentials of another mechanism have already changed", error.exit_code
+                ) from None
+        return
+
     for row in response.results:
         if row.error_code:
             raise CommandError(row.error_message or f"error {row.error_code}")
