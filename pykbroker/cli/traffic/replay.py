@@ -36,7 +36,8 @@ def replay(
     """Replay a file from `pykbroker record`.
 
     It reproduces the connections, the order of the requests and their timing, and writes to the broker what the
-    recorded clients wrote. The exit code is 1 if any response has other error codes than the recorded one.
+    recorded clients wrote. The exit code is 1 if any response has other error codes than the recorded one, or if
+    the recording lacks a request.
     """
     outcome, factor = ReplayOutcome(), parse_speed(speed)
     try:
@@ -58,7 +59,7 @@ def replay(
         raise CommandError(f"{file}: {error.strerror}", ExitCode.NOINPUT) from None
     print_rows(outcome.rows(), output)
     print_notice(outcome.summary())
-    return int(outcome.different > 0)
+    return int(outcome.different > 0 or outcome.skipped > 0)
 
 
 def parse_speed(text: str) -> float | None:

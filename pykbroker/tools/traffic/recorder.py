@@ -19,6 +19,7 @@ from pykbroker.tools.traffic.recording import (
     encode_header,
     is_oversized_request,
     message_to_record,
+    omission_reason,
 )
 
 MAX_QUEUED_EVENTS = 10_000
@@ -105,7 +106,11 @@ class Recorder(ExchangeListener):
         data = message_to_record(subject, 0)
         self.requests += data is not None
         self.oversized_requests += is_oversized_request(subject)
-        self._write_line(encode_event(Event(ms, number, LEFT_OUT if data is None else REQUEST, data or b"")))
+        if data is None:
+            event = Event(ms, number, LEFT_OUT, reason=omission_reason(subject))
+        else:
+            event = Event(ms, number, REQUEST, data)
+        self._write_line(encode_event(event))
 
     def _write_line(self, line: bytes) -> None:
         if len(line) > self._remaining_bytes:

@@ -24,6 +24,7 @@ MAX_MESSAGE_BYTES = 16 * 1024 * 1024
 MAX_LINE_BYTES = MAX_MESSAGE_BYTES // 3 * 4 + 1000
 SASL_APIS = (SASL_HANDSHAKE, SASL_AUTHENTICATE)
 OPENED, REQUEST, RESPONSE, CLOSED, LEFT_OUT = "opened", "request", "answer", "closed", "left_out"
+SASL, OVERSIZED, MALFORMED = "sasl", "oversized", "malformed"
 
 
 class InvalidRecordingError(ValueError):
@@ -39,6 +40,7 @@ class Event(NamedTuple):
         data: The message of a REQUEST or RESPONSE event.
         broker: The address of an OPENED event.
         began_ms: The start of the recording, since the epoch.
+        reason: Why a request was LEFT_OUT: SASL, OVERSIZED or MALFORMED. It is empty in recordings of 2.0.0 and earlier.
     """
 
     ms: float
@@ -47,6 +49,7 @@ class Event(NamedTuple):
     data: bytes = b""
     broker: str = ""
     began_ms: int = 0
+    reason: str = ""
 
 
 def encode_header(began_ms: int) -> bytes:
@@ -57,6 +60,8 @@ def encode_event(event: Event) -> bytes:
     value: Any = True
     if event.kind == OPENED:
         value = event.broker
+    elif event.kind == LEFT_OUT:
+        value = event.reason
     elif event.kind in (REQUEST, RESPONSE):
         value = b64encode(event.data).decode()
     return json.dumps({"ms": event.ms, "connection": event.connection, event.kind: value}).encode() + b"\n"
@@ -88,7 +93,15 @@ def parse_event(row: dict[str, Any], began_ms: int) -> Event:
     (kind,) = row.keys() & {OPENED, REQUEST, RESPONSE, CLOSED, LEFT_OUT}
     data = b64decode(row[kind], validate=True) if kind in (REQUEST, RESPONSE) else b""
     broker = str(row[kind]) if kind == OPENED else ""
-    return Event(float(row["ms"]), int(row["connection"]), kind, data, broker, began_ms)
+    reason = row[kind] if kind == LEFT_OUT and isinstance(row[kind], str) else ""
+    return Event(float(row["ms"]), int(row["connection"]), kind, data, broker, began_ms, reason)
+
+
+def omission_reason(exchange: Exchange) -> str:
+    """Return why `message_to_record` omits this request."""
+    if exchange.key in SASL_APIS:
+        return SASL
+    return OVERSIZED if is_oversized_request(exchange) else MALFORMED
 
 
 def is_oversized_request(exchange: Exchange) -> bool:

@@ -22,11 +22,11 @@ from pykbroker.tools.traffic.address_rewriting import addresses_in, may_need_rew
 from pykbroker.tools.traffic.conversation import NO_RESPONSE
 from pykbroker.tools.traffic.id_mapping import IdMapping
 from pykbroker.tools.traffic.proxy import Address
-from pykbroker.tools.traffic.recording import CLOSED, LEFT_OUT, OPENED, REQUEST, RESPONSE, Event
+from pykbroker.tools.traffic.recording import CLOSED, LEFT_OUT, OPENED, REQUEST, RESPONSE, SASL, Event
 from pykbroker.tools.traffic.replay_outcome import ReplayOutcome
 from pykbroker.tools.traffic.replayed_groups import ReplayedGroups
 from pykbroker.tools.traffic.replayed_requests import RecordedRequest, ReplayConnection
-from wire.api_keys import FETCH, JOIN_GROUP, PRODUCE, SHARE_FETCH
+from wire.api_keys import API_VERSIONS, FETCH, JOIN_GROUP, PRODUCE, SHARE_FETCH
 from wire.catalog import apis
 from wire.contents import errors_in
 from wire.errors import ErrorCode, WireError
@@ -55,6 +55,7 @@ class RecordedConnection:
         address: The coordinator to connect to instead, after NOT_COORDINATOR.
         pending: The requests whose recorded response has not been read yet, by correlation ID.
         fetches: The fetches that must complete before the connection's next request.
+        is_past_authentication: It has sent a request other than ApiVersions.
     """
 
     broker: str
@@ -62,6 +63,7 @@ class RecordedConnection:
     connection: ReplayConnection | None = None
     pending: dict[int, RecordedRequest] = field(default_factory=dict)
     fetches: list[RecordedRequest] = field(default_factory=list)
+    is_past_authentication: bool = False
 
 
 class Replayer:
@@ -114,13 +116,18 @@ class Replayer:
                     if self._speed:  # Delay all later requests by the time that this response was late.
                         self._start_ms += max(round(self._now_ms() - self._due_ms(event.ms)), 0)
         elif event.kind == LEFT_OUT:
-            self._outcome.skipped += 1
+            # The replay authenticates by itself. Older recordings have no reason, but SASL comes first on a connection.
+            is_sasl = event.reason == SASL if event.reason else not client.is_past_authentication
+            if not is_sasl:
+                self._outcome.skipped += 1
         elif event.kind == CLOSED:
             self._wait_until_due(event.ms)
             self._close(event.connection)
 
     def _start_request(self, request: RecordedRequest, client: RecordedConnection) -> None:
         self._outcome.requests += 1
+        if request.key != API_VERSIONS:
+            client.is_past_authentication = True
         self._on_progress(f"{self._outcome.requests} requests")
         if request.expects_response:
             client.pending[request.correlation_id] = request

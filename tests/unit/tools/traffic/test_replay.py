@@ -153,6 +153,19 @@ def test_members_rejoin_when_the_new_broker_forms_other_generations(run: Run, tm
 
 
 @pytest.mark.slower
+@pytest.mark.parametrize(
+    ("reason", "earlier_requests", "code"),
+    [('"oversized"', 0, 1), ('"malformed"', 1, 1), ('"sasl"', 1, 0), ("true", 0, 0), ("true", 1, 1)],
+)
+def test_replay_fails_if_it_skips_a_request_other_than_sasl(run, tmp_path, reason, earlier_requests, code):
+    path = tmp_path / "r"
+    write_metadata_recording(path, *range(earlier_requests))
+    path.write_text(path.read_text() + f'{{"ms": 5, "connection": 1, "left_out": {reason}}}\n')
+    done = run("replay", str(path), "--speed", "max")
+    assert done.code == code
+    assert ("1 request skipped" in done.err) == bool(code)
+
+
 def test_pauses_between_requests_are_kept(run: Run, tmp_path: Path) -> None:
     write_metadata_recording(tmp_path / "slow", 0, 600)
     began = time.monotonic()
@@ -211,6 +224,7 @@ def test_recording_contains_no_credentials(tmp_path: Path) -> None:
     content = (tmp_path / "r").read_bytes()
     found = [(event.kind, event.ms) for event in read_events(BytesIO(content))]
     assert found == [(OPENED, 0), (LEFT_OUT, 0), (REQUEST, 0), (RESPONSE, 2), (CLOSED, 10)]
+    assert b'"left_out": "sasl"' in content
     assert b"planted" not in content
 
 
