@@ -39,8 +39,7 @@ def connect_cluster(servers: str, client: ClientSettings, retries: bool = False)
     """Connect to the cluster for the duration of the command. With `retries`, wait for a broker that is not up yet."""
     context = click.get_current_context()
     context.with_resource(exit_on_sigterm())
-    cluster_class = cluster.RetryingCluster if retries else cluster.Cluster
-    return context.with_resource(cluster_class.bootstrap(servers, client))
+    return context.with_resource(cluster.Cluster.bootstrap(servers, client, waits_for_start=retries))
 
 
 CONNECT_WITH_RETRIES = partial(connect_cluster, retries=True)

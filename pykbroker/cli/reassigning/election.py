@@ -10,7 +10,8 @@ from pykbroker.cli.common.progress import Progress
 from pykbroker.cli.reassigning.delays import Delays
 from pykbroker.cli.reassigning.snapshot import read_partitions
 from pykbroker.tools.client import TopicPartition, reassignment_requests
-from pykbroker.tools.client.cluster import RESTART_TIMEOUT_MS, Cluster
+from pykbroker.tools.client.cluster import Cluster
+from pykbroker.tools.client.retries import RETRY_TIMEOUT_MS
 
 BATCH_SIZE = 50
 
@@ -18,7 +19,7 @@ BATCH_SIZE = 50
 class PreferredElection:
     """Elects the preferred leaders of partitions, in batches.
 
-    It waits for a preferred leader that is down. One that runs gets `RESTART_TIMEOUT_MS` to catch up, because a
+    It waits for a preferred leader that is down. One that runs gets `RETRY_TIMEOUT_MS` to catch up, because a
     replica that stays out of sync must not block a reassignment that is otherwise complete.
 
     Attributes:
@@ -31,7 +32,7 @@ class PreferredElection:
         self._line = line
         self._delays = Delays(line.notice)
         self._clock = SystemClock()
-        self._deadline_ms = self._clock.monotonic_ms() + RESTART_TIMEOUT_MS
+        self._deadline_ms = self._clock.monotonic_ms() + RETRY_TIMEOUT_MS
 
     def step(self) -> bool:
         """Elect those that are in sync, and return whether the election is over."""
@@ -56,7 +57,7 @@ class PreferredElection:
         self._delays.update(causes, now_ms)
 
         if is_waiting_for_broker or len(causes) < len(self.pending):
-            self._deadline_ms = now_ms + RESTART_TIMEOUT_MS
+            self._deadline_ms = now_ms + RETRY_TIMEOUT_MS
         self.pending = list(causes)
         if self.pending and now_ms >= self._deadline_ms:
             return True

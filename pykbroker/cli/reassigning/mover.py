@@ -46,6 +46,7 @@ from pykbroker.cli.reassigning.throttle import Throttle
 from pykbroker.tools.client import TopicPartition, reassignment_requests
 from pykbroker.tools.client.cluster import Cluster
 from pykbroker.tools.client.errors import BrokerUnavailable, CommandError
+from pykbroker.tools.client.retries import BRIEF
 
 MAX_IN_FLIGHT = 50
 STEP_INTERVAL_S = 0.1
@@ -151,8 +152,9 @@ class Mover:
         outage_ms = succeeded_ms
         while True:
             try:
-                if step():
-                    return
+                with self._cluster.retrier.using(BRIEF):
+                    if step():
+                        return
                 succeeded_ms = self._clock.monotonic_ms()
             except CommandError as error:
                 now_ms = self._clock.monotonic_ms()

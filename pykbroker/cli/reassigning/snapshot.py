@@ -10,6 +10,7 @@ from pykbroker.tools.client import TopicPartition, reassignment_requests
 from pykbroker.tools.client.cluster import Cluster, attempts
 from pykbroker.tools.client.errors import BrokerUnavailable, CommandError, broker_error
 from pykbroker.tools.client.log_dir_requests import LogDirs, describe_log_dirs, is_cordoned, replica_sizes
+from pykbroker.tools.client.retries import BRIEF
 from pykbroker.tools.client.topic_lookup import partitions_by_key, topic_metadata
 from wire.errors import ErrorCode
 from wire.messages.metadata import MetadataRequest
@@ -159,22 +160,22 @@ def read_reachable_disks(
     """Describe the log directories of those of the brokers that respond, with these partitions or all."""
     log_dirs = {}
     for broker in sorted(set(brokers).intersection(cluster.nodes())):
-        with suppress(BrokerUnavailable):
+        with suppress(BrokerUnavailable), cluster.retrier.using(BRIEF):
             log_dirs[broker] = describe_log_dirs(cluster, broker, partitions)
     return Disks(log_dirs)
 
 
 def read_with_disks(cluster: Cluster, is_involved: Callable[[Snapshot, int], bool]) -> tuple[Snapshot, Disks]:
     """Read all partitions, and the disks of the live brokers that a command involves. All of those must respond."""
-    for _ in attempts():
-        try:
-            snapshot = read_snapshot(cluster)
-            brokers = [broker for broker in snapshot.brokers if is_involved(snapshot, broker)]
+
+    def attempt(_is_retry: bool) -> tuple[Snapshot, Disks]:
+        snapshot = read_snapshot(cluster)
+        brokers = [broker for broker in snapshot.brokers if is_involved(snapshot, broker)]
+        with cluster.retrier.using(cluster.retrier.policy._replace(reconnect_ms=0)):
             return snapshot, Disks({broker: describe_log_dirs(cluster, broker) for broker in brokers})
-        except BrokerUnavailable as error:
-            # A broker that has just died is listed until its session expires.
-            failure = error
-    raise failure
+
+    # A broker that has just died is listed until its session expires, so a retry starts with a new snapshot.
+    return cluster.repeat_read(attempt)
 
 
 def read_whole_cluster(cluster: Cluster) -> tuple[Snapshot, Disks]:

@@ -29,7 +29,7 @@ from pykbroker.cli.kafka_scripts.reassignment_throttles import (
     Move,
 )
 from pykbroker.tools.client import TopicPartition, reassignment_requests
-from pykbroker.tools.client.cluster import RESTART_TIMEOUT_MS, Cluster, attempts
+from pykbroker.tools.client.cluster import Cluster, attempts
 from pykbroker.tools.client.config_requests import (
     BROKER,
     Config,
@@ -39,6 +39,7 @@ from pykbroker.tools.client.config_requests import (
     describe_topic_configs,
 )
 from pykbroker.tools.client.errors import BrokerUnavailable, CommandError
+from pykbroker.tools.client.retries import RETRY_TIMEOUT_MS
 from pykbroker.tools.client.topic_lookup import all_topics
 from wire.messages.metadata import MetadataRequest
 
@@ -116,7 +117,7 @@ class Throttle:
         return [topic.name or "" for topic in all_topics(self._cluster)]
 
     def _remove_rates(self) -> None:
-        for _ in attempts(RESTART_TIMEOUT_MS):
+        for _ in attempts(RETRY_TIMEOUT_MS):
             self._cluster.metadata(MetadataRequest(topics=[]))
             down = self._limited_brokers.difference(self._cluster.nodes())
             if not down:

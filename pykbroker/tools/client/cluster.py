@@ -4,18 +4,23 @@
         response = cluster.send(MetadataRequest(topics=None))
 
 Each request uses the highest version that both sides support. Requests and responses have the fields of all versions
-(wire/schema.py). Kafka counterpart: NetworkClient.
+(wire/schema.py). retries.py explains when a request is repeated. Kafka counterpart: NetworkClient.
+
+A wrong setting must fail at once, although it looks much like a broker that restarts. A failure counts as transient unless:
+
+- no bootstrap server has responded yet;
+- the broker has rejected the certificate or the credentials, or speaks another protocol;
+- brokers have twice closed the connection without ever responding, as they do if SASL or TLS is missing; or
+- the bootstrap server responds, but none of the advertised addresses does, as with a wrong `advertised.listeners`.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections import defaultdict
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
-from functools import partial
-from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Any, NamedTuple, NoReturn
 
-from pykbroker.base.machine import system
-from pykbroker.base.machine.clock import SystemClock
 from pykbroker.base.text.addresses import format_address, parse_addresses
 from pykbroker.errors import ConfigError
 from pykbroker.tools.client.connection import (
@@ -27,15 +32,29 @@ from pykbroker.tools.client.connection import (
     make_connector,
 )
 from pykbroker.tools.client.errors import (
-    AdvertisedAddressUnreachable,
-    AuthenticationFailed,
     BrokerUnavailable,
     CommandError,
+    NoResponse,
     advertised_address_error,
     broker_error,
+    is_misconfiguration,
     lost_broker_error,
     no_response_error,
-    print_notice,
+    require_success,
+)
+from pykbroker.tools.client.request_effects import ALREADY_REMOVED, clear_error, effect_of, with_uncertainty
+from pykbroker.tools.client.retries import (
+    BRIEF_TIMEOUT_MS,
+    LEADER_ERRORS,
+    TRANSIENT_ERRORS,
+    Key,
+    Outcome,
+    Result,
+    Retrier,
+    RetryPolicy,
+    RetryRule,
+    command_policy,
+    polls,
 )
 from pykbroker.tools.client.settings import ClientSettings, read_client_settings
 from wire.client_protocol import Response
@@ -43,20 +62,24 @@ from wire.errors import ErrorCode, FrameError, WireError
 from wire.messages.api_versions import ApiVersionsRequest
 from wire.messages.find_coordinator import FindCoordinatorRequest
 from wire.messages.metadata import MetadataRequest, MetadataResponse
-from wire.schema import has_error
 
 if TYPE_CHECKING:
     from wire.typed import TypedMessage, TypedRequest
 
-Result = TypeVar("Result")
+attempts = polls
 
 API_VERSIONS_TIMEOUT_S = 10.0
-RETRY_TIMEOUT_MS = 15_000  # for retriable errors
-RESTART_TIMEOUT_MS = 60_000  # how long a broker may take to restart
-RETRY_BACKOFF_S = 0.1
 GROUP, TRANSACTION = 0, 1
 """The key types of FindCoordinator."""
 
+METADATA_RULE = RetryRule(
+    errors=LEADER_ERRORS - {ErrorCode.UNKNOWN_TOPIC_OR_PARTITION},
+    error_timeout_ms=BRIEF_TIMEOUT_MS,
+    rows=lambda response: response.topics,
+)
+"""A topic has such an error while it is being created. The errors of its partitions describe their state."""
+
+Address = tuple[str, int]
 
 Versions = tuple[int, int]
 """An inclusive range of API versions."""
@@ -100,16 +123,23 @@ class Cluster:
         client: ClientSettings,
         options: ConnectionOptions = DEFAULT_OPTIONS,
         connect: Connect | None = None,
+        policy: RetryPolicy | None = None,
     ) -> None:
         self.servers = servers
         self.client = client
-        self._connect = connect or make_connector(client, options)
-        self._brokers: dict[tuple[str, int], ConnectedBroker] = {}
-        self._addresses: dict[int, tuple[str, int]] = {}
-        self._bootstrap = ("", 0)
-        # Brokers that have responded to more than ApiVersions, which proves that the security settings are right.
-        self._responsive: set[tuple[str, int]] = set()
+        self.retrier = Retrier(policy or command_policy(client.api_timeout_ms))
         self.controller = -1
+        self._connect = connect or make_connector(client, options)
+        self._seeds = bootstrap_addresses(servers, client)
+        self._bootstrap = self._seeds[0]  # where requests for any broker go
+        self._brokers: dict[Address, ConnectedBroker] = {}
+        self._addresses: dict[int, Address] = {}
+        self._former_nodes: set[int] = set()
+        self._failed: list[Address] = []  # those whose last use has failed, with the latest failure last
+        self._expects_broker = False  # A refused connection is no proof of a wrong address.
+        # Brokers that have responded to more than ApiVersions, which proves that the security settings are right.
+        self._responsive: set[Address] = set()
+        self._unexplained_closes = 0
 
     @classmethod
     def bootstrap(
@@ -118,26 +148,23 @@ class Cluster:
         command_config: str | ClientSettings | None,
         options: ConnectionOptions = DEFAULT_OPTIONS,
         connect: Connect | None = None,
+        policy: RetryPolicy | None = None,
+        waits_for_start: bool = False,
     ) -> Cluster:
         """Connect to the first bootstrap server that responds.
 
-        `command_config` is a file of client settings, or the settings themselves. `connect` replaces the function that
-        opens each connection.
+        Args:
+            command_config: A file of client settings, or the settings themselves.
+            connect: Replaces the function that opens each connection.
+            policy: Replaces the retry policy of a command.
+            waits_for_start: Also retry if the connection is refused.
         """
         if not isinstance(command_config, ClientSettings):
             command_config = read_client_settings(command_config)
-        cluster = cls(bootstrap_server, command_config, options, connect)
-        failure = None
-        for address in bootstrap_addresses(bootstrap_server, command_config):
-            try:
-                cluster._broker(address)
-            except CommandError as error:
-                failure = failure or error
-            else:
-                cluster._bootstrap = address
-                return cluster
-        assert failure is not None, "there is at least one address"
-        raise failure
+        cluster = cls(bootstrap_server, command_config, options, connect, policy)
+        cluster._expects_broker = waits_for_start
+        cluster._any_broker()
+        return cluster
 
     def send(
         self,
@@ -145,43 +172,199 @@ class Cluster:
         node: int | None = None,
         versions: Versions | None = None,
         timeout_s: float = REQUEST_TIMEOUT_S,
+        errors: Collection[int] = TRANSIENT_ERRORS,
     ) -> Response:
-        """Send a request to a node, or to the bootstrap broker. `versions` overrides the range in `USABLE_VERSIONS`."""
-        address = self._bootstrap if node is None else self.address(node)
+        """Send a request to a node, or to any broker.
+
+        Args:
+            versions: Overrides the range in `USABLE_VERSIONS`.
+            timeout_s: How long each attempt waits for the response.
+            errors: The error codes after which the request is repeated.
+        """
+
+        def attempt(is_retry: bool) -> Response:
+            if is_retry and node is not None:
+                self.refresh()
+            return self.send_once(request, node, versions, timeout_s)
+
+        return self._repeat(request, attempt, errors)
+
+    def send_to_controller(
+        self, request: TypedRequest[Response], versions: Versions | None = None
+    ) -> Response:
+        return self._repeat(
+            request, lambda is_retry: self.send_once(request, self.find_controller(is_retry), versions)
+        )
+
+    def find_controller(self, is_retry: bool) -> int | None:
+        """Return the controller's ID, or None if it is no broker, so that any broker forwards its requests."""
+        if is_retry:
+            self.refresh()
+        return self.controller if self.nodes() and self.controller in self._addresses else None
+
+    def send_to_coordinator(
+        self,
+        key: str,
+        request: TypedRequest[Response],
+        versions: Versions | None = None,
+        key_type: int = GROUP,
+    ) -> Response:
+        """Send a request to the coordinator of a group or a transactional ID."""
+        return self._repeat(
+            request,
+            lambda _: self.send_once(request, self.coordinator(key, key_type), versions),
+            subject=f"{'group' if key_type == GROUP else 'transaction'} {key}",
+        )
+
+    def send_to_all(
+        self, request: TypedRequest[Response], versions: Versions | None = None
+    ) -> dict[int, Response]:
+        """Send a read-only request to all live brokers. A retry goes to all, because they take over from each other."""
+
+        def attempt(is_retry: bool) -> dict[int, Response]:
+            if is_retry:
+                self.refresh()
+            nodes = [node for node in self.nodes() if not self.skips(node)]
+            return {node: self.send_once(request, node, versions) for node in nodes}
+
+        return self._run(api_name(request), attempt, RetryRule(rows=dict.values))[0]
+
+    def send_by_key(
+        self,
+        keys: Iterable[Key],
+        locate: Callable[[list[Key], bool], Mapping[Key, int | None]],
+        send: Callable[[Any, list[Key]], Mapping[Key, Result]],
+        rule: RetryRule,
+    ) -> Outcome[Key, Result]:
+        """Find the broker of each key, send one request per broker, and repeat that for the keys that have failed.
+
+        Args:
+            locate: Returns the node of each of the keys, and omits those to give up. Its second argument says that this
+                is a retry, for which it must use fresh metadata.
+            send: Calls `send_once` for a node and its keys, and returns the response's entry for each key.
+        """
+
+        def attempt(pending: list[Key], is_retry: bool) -> dict[Key, Result | BrokerUnavailable]:
+            by_node = defaultdict(list)
+            for key, node in locate(pending, is_retry).items():
+                by_node[node].append(key)
+            results: dict[Key, Result | BrokerUnavailable] = {}
+            for node, node_keys in by_node.items():
+                try:
+                    results.update(send(node, node_keys))
+                except BrokerUnavailable as error:
+                    results.update(dict.fromkeys(node_keys, error))
+            return results
+
+        return self.retrier.run(keys, attempt, rule)
+
+    def repeat_read(self, attempt: Callable[[bool], Result]) -> Result:
+        """Repeat several read-only requests together after a lost connection. The argument says that it is a retry."""
+        return self._run("", attempt, RetryRule(errors=()))[0]
+
+    def _repeat(
+        self,
+        request: TypedRequest[Response],
+        attempt: Callable[[bool], Response],
+        errors: Collection[int] = TRANSIENT_ERRORS,
+        subject: str | None = None,
+    ) -> Response:
+        """Repeat a whole request, and account for an attempt that may have been applied."""
+        subject = subject or api_name(request)
+        rule = RetryRule(effect_of(request), errors)
+        response, is_uncertain = self._run(subject, attempt, rule)
+        if is_uncertain:
+            if code := rule.retriable_error(response):
+                raise with_uncertainty(broker_error(code, None, subject))
+            clear_error(response, ALREADY_REMOVED.get(request._group.name))
+        return response
+
+    def _run(self, subject: str, attempt: Callable[[bool], Result], rule: RetryRule) -> tuple[Result, bool]:
+        """Run the retrier for a single key. Return its result, and whether an attempt had an unknown effect."""
+
+        def attempt_key(_keys: list[str], is_retry: bool) -> dict[str, Result | BrokerUnavailable]:
+            try:
+                return {subject: attempt(is_retry)}
+            except BrokerUnavailable as error:
+                return {subject: error}
+
+        outcome = self.retrier.run([subject], attempt_key, rule)
+        return outcome.results[subject], bool(outcome.uncertain)
+
+    def send_once(
+        self,
+        request: TypedRequest[Response],
+        node: int | None = None,
+        versions: Versions | None = None,
+        timeout_s: float = REQUEST_TIMEOUT_S,
+    ) -> Response:
+        """Like `send`, with a single attempt."""
+        address = self._any_address() if node is None else self.address(node)
         broker = self._broker(address)
-        version = negotiate_version(request._group, broker, versions)
-        if version is None:
-            raise CommandError(
-                f"{format_address(address)}: this broker does not support {request._group.name.removesuffix('Request')}"
-            )
+        version = require_version(request, broker, address, versions)
         try:
             response = broker.connection.send(version, request, timeout_s)
+        except (
+            BaseException
+        ) as error:  # After a signal, too, the response is still pending on this connection.
+            self._brokers.pop(address).connection.close()
+            self.raise_request_failure(error, address)
+        if api_name(request) != "ApiVersions":
             self._responsive.add(address)
-            return response
-        except (OSError, FrameError) as error:
-            self._brokers.pop(address).connection.close()
-            if address in self._responsive:
-                raise lost_broker_error(error, format_address(address)) from error
-            raise no_response_error(
-                error, format_address(address), self.client.protocol, is_first=False
-            ) from error
-        except WireError as error:  # such as an integer that is out of range, or invalid Unicode
-            raise CommandError(f"cannot encode the request: {error}", exit_code=2) from None
-        except BaseException:  # A signal arrived, and the response is still pending on this connection.
-            self._brokers.pop(address).connection.close()
-            raise
+        self.retrier.on_response(response)
+        return response
 
-    def _send_to_any(self, request: TypedRequest[Response]) -> Response:
-        """Send a request to the bootstrap broker. If that is down, make another broker the bootstrap broker."""
-        try:
-            return self.send(request)
-        except BrokerUnavailable:
-            for address in self._addresses.values():
-                with suppress(BrokerUnavailable):
-                    self._broker(address)
-                    self._bootstrap = address
-                    return self.send(request)
-            raise
+    def raise_request_failure(self, error: BaseException, address: Address) -> NoReturn:
+        """Convert the exception of a request on an open connection."""
+        if isinstance(error, OSError | FrameError):
+            if self._responsive:
+                failure = lost_broker_error(error, format_address(address))
+            else:
+                failure = no_response_error(
+                    error, format_address(address), self.client.protocol, is_first=False
+                )
+            failure.was_sent = True
+            failure.is_transient = self._is_transient(error)
+            self._mark_failed(address)
+            raise failure from error
+        if isinstance(error, WireError):  # such as an integer that is out of range, or invalid Unicode
+            raise CommandError(f"cannot encode the request: {error}", exit_code=2) from None
+        raise error
+
+    def _is_transient(self, error: Exception) -> bool:
+        if is_misconfiguration(error):
+            return False
+        is_closed = isinstance(error, NoResponse | ConnectionResetError | BrokenPipeError)
+        if is_closed and not self._responsive:
+            self._unexplained_closes += 1
+            return self._unexplained_closes <= len(self._seeds)
+        return self._expects_broker and (
+            bool(self._addresses) or isinstance(error, ConnectionError | TimeoutError)
+        )
+
+    def _mark_failed(self, address: Address) -> None:
+        self._failed = [*(each for each in self._failed if each != address), address]
+
+    def _any_address(self) -> Address:
+        """Return the address of a broker that accepts a connection. Stay with it for as long as it does not fail."""
+        known = dict.fromkeys([self._bootstrap, *self._seeds, *self._addresses.values()])
+        candidates = [each for each in known if each not in self._failed]
+        candidates += [each for each in self._failed if each in known]
+        failures = {}
+        for address in candidates:
+            try:
+                self._broker(address, is_advertised=False)
+            except BrokerUnavailable as error:
+                failures[address] = error
+            else:
+                self._bootstrap = address
+                return address
+        transient = (each for each in failures.values() if each.is_transient)
+        failure = failures[self._bootstrap]
+        raise failure if failure.is_transient or is_rejection(failure) else next(transient, failure)
+
+    def _any_broker(self) -> ConnectedBroker:
+        return self.repeat_read(lambda _: self._brokers[self._any_address()])
 
     def metadata(self, request: MetadataRequest) -> MetadataResponse:
         """Send a Metadata request, and record the brokers and the controller.
@@ -189,21 +372,33 @@ class Cluster:
         A response without brokers is retried, because it would look like an empty cluster. A broker sends one if it has
         no metadata yet, or if the request has failed: before v13, the response has no error code of its own.
         """
-        for _ in attempts():
-            response = self._send_to_any(request)
-            if response.brokers:
-                self._addresses = {broker.node_id: (broker.host, broker.port) for broker in response.brokers}
-                self.controller = response.controller_id
-                return response
-        raise BrokerUnavailable(
-            f"{format_address(self._bootstrap)}: this broker returns no cluster metadata;"
-            " check its log, or give another broker with --bootstrap-server"
-        )
+
+        def attempt(_is_retry: bool) -> MetadataResponse:
+            response = self.send_once(request)
+            if not response.brokers:
+                self._mark_failed(self._bootstrap)
+                failure = BrokerUnavailable(
+                    f"{format_address(self._bootstrap)}: this broker returns no cluster metadata;"
+                    " check its log, or give another broker with --bootstrap-server"
+                )
+                failure.is_transient = True
+                raise failure
+            return response
+
+        response, _ = self._run("Metadata", attempt, METADATA_RULE)
+        self._former_nodes.update(self._addresses)
+        self._addresses = {broker.node_id: (broker.host, broker.port) for broker in response.brokers}
+        self.controller = response.controller_id
+        return response
+
+    def refresh(self) -> None:
+        """Request the live brokers and the controller again."""
+        self.metadata(MetadataRequest(topics=[]))
 
     def nodes(self) -> Sequence[int]:
         """Return the IDs of the live brokers."""
         if not self._addresses:
-            self.metadata(MetadataRequest(topics=[]))
+            self.refresh()
         return sorted(self._addresses)
 
     def skips(self, node: int) -> bool:
@@ -216,88 +411,102 @@ class Cluster:
 
     def negotiated_version(self, request: type[TypedMessage], versions: Versions | None = None) -> int | None:
         """Return the version in which the request would be sent, or None if it is unsupported."""
-        return negotiate_version(request, self._broker(self._bootstrap), versions)
-
-    def send_to_controller(
-        self, request: TypedRequest[Response], versions: Versions | None = None
-    ) -> Response:
-        """Send a request to the controller, following failovers. A request that may have been applied is never retried."""
-        self.nodes()
-        for _ in attempts():
-            node = self.controller if self.controller in self._addresses else None
-            failure, response = None, None
-            try:
-                self._broker(self._bootstrap if node is None else self._addresses[node])
-            except BrokerUnavailable as error:
-                failure = error
-            else:
-                response = self.send(request, node, versions)
-                if not has_error(response, ErrorCode.NOT_CONTROLLER):
-                    return response
-            self.metadata(MetadataRequest(topics=[]))
-        if response is None:
-            assert failure is not None, "either the connection failed or there is a response"
-            raise failure
-        return response
+        return negotiate_version(request, self._any_broker(), versions)
 
     def coordinator(self, key: str, key_type: int = GROUP) -> int:
         """Return the ID of the coordinator of a group or a transactional ID."""
-        request = FindCoordinatorRequest(key=key, key_type=key_type, coordinator_keys=[key])
-        for _ in attempts():  # The first lookup in a cluster has to create the internal topic.
-            response = self._send_to_any(request)
-            result = response.coordinators[0] if response.coordinators else response
-            if not result.error_code:
-                self._addresses[result.node_id] = result.host, result.port
-                return result.node_id
-            if result.error_code != ErrorCode.COORDINATOR_NOT_AVAILABLE:
-                raise broker_error(result.error_code, result.error_message, key)
-        raise broker_error(ErrorCode.COORDINATOR_NOT_AVAILABLE, None, key)
+        self.nodes()  # A coordinator's address must not be mistaken for the list of all brokers.
+        response = self.send(FindCoordinatorRequest(key=key, key_type=key_type, coordinator_keys=[key]))
+        result = response.coordinators[0] if response.coordinators else response
+        require_success(result, key)
+        self._addresses[result.node_id] = result.host, result.port
+        return result.node_id
 
     def address(self, node: int) -> tuple[str, int]:
         """Return a broker's advertised address."""
         self.nodes()
         if node not in self._addresses:
             live = ", ".join(map(str, sorted(self._addresses)))
-            raise CommandError(f"broker {node} is not available; the live brokers are {live}")
+            message = f"broker {node} is not available; the live brokers are {live}"
+            if node not in self._former_nodes:
+                raise CommandError(message)
+            failure = BrokerUnavailable(message)
+            failure.is_transient = True
+            raise failure
         return self._addresses[node]
 
     @property
     def versions(self) -> dict[int, tuple[int, int]]:
         """The version range that the bootstrap broker supports for each API key."""
-        return self._broker(self._bootstrap).versions
+        return self._any_broker().versions
 
     def connect(self, address: tuple[str, int] | None = None) -> BrokerConnection:
         """Open a separate connection, by default to the bootstrap broker. Raise OSError if that fails."""
         return self._connect(*(address or self._bootstrap))
 
-    def _broker(self, address: tuple[str, int]) -> ConnectedBroker:
+    def _broker(self, address: Address, is_advertised: bool = True) -> ConnectedBroker:
+        """Return the connection to a broker, and open it if necessary."""
         broker = self._brokers.get(address)
         if broker is not None and broker.connection.is_stale:
-            broker.connection.close()
+            self._brokers.pop(address).connection.close()
             broker = None
         if broker is None:
-            connection = None
-            try:
-                connection = self._connect(*address)
-                response = connection.send(0, ApiVersionsRequest(), API_VERSIONS_TIMEOUT_S)
-            except (OSError, FrameError) as error:
-                if connection is not None:
-                    connection.close()
-                node = next((node for node, each in self._addresses.items() if each == address), None)
-                if node is not None and address != self._bootstrap:
-                    raise advertised_address_error(
-                        node, format_address(address), format_address(self._bootstrap), error
-                    ) from error
-                raise no_response_error(
-                    error,
-                    format_address(address),
-                    self.client.protocol,
-                    is_first=True,
-                    was_connected=connection is not None,
-                ) from error
-            versions = {row.api_key: (row.min_version, row.max_version) for row in response.api_keys}
-            broker = self._brokers[address] = ConnectedBroker(connection, versions)
+            broker = self._brokers[address] = self.open_broker(address, is_advertised)
         return broker
+
+    def open_broker(self, address: Address, is_advertised: bool = True) -> ConnectedBroker:
+        """Open a connection that the caller owns, or raise BrokerUnavailable. `is_advertised` selects the message."""
+        connection = None
+        try:
+            connection = self._connect(*address)
+            response = connection.send(0, ApiVersionsRequest(), API_VERSIONS_TIMEOUT_S)
+        except (OSError, FrameError) as error:
+            if connection is not None:
+                connection.close()
+            self._mark_failed(address)
+            raise self._connection_failure(error, address, is_advertised, connection is not None) from error
+        self._expects_broker = True
+        with suppress(ValueError):
+            self._failed.remove(address)
+        versions = {row.api_key: (row.min_version, row.max_version) for row in response.api_keys}
+        return ConnectedBroker(connection, versions)
+
+    def _connection_failure(
+        self, error: Exception, address: Address, is_advertised: bool, was_connected: bool
+    ) -> BrokerUnavailable:
+        name = format_address(address)
+        is_transient = self._is_transient(error)
+        node = next((node for node, each in self._addresses.items() if each == address), None)
+        failure: BrokerUnavailable
+        if is_transient and address in self._responsive:
+            failure = lost_broker_error(error, name)
+        elif is_advertised and node is not None and address != self._bootstrap:
+            failure = advertised_address_error(node, name, format_address(self._bootstrap), error)
+            is_transient = is_transient and not self._are_advertised_addresses_wrong(address, error)
+        else:
+            failure = no_response_error(
+                error, name, self.client.protocol, is_first=True, was_connected=was_connected
+            )
+        failure.is_transient = is_transient
+        return failure
+
+    def _are_advertised_addresses_wrong(self, unreachable: Address, error: Exception) -> bool:
+        """Return whether the bootstrap server accepts a connection, although no advertised address does."""
+        if not self._responsive.isdisjoint(self._addresses.values()) or not self._accepts_connection(
+            self._bootstrap
+        ):
+            return False
+        # The broker may have finished a restart just now. After a timeout, trying it again would take too long.
+        is_slow = isinstance(error, TimeoutError)
+        candidates = [each for each in self._addresses.values() if each != unreachable or not is_slow]
+        return not any(map(self._accepts_connection, candidates))
+
+    def _accepts_connection(self, address: Address) -> bool:
+        try:
+            self.open_broker(address, is_advertised=False).connection.close()
+        except BrokerUnavailable:
+            return False
+        return True
 
     def close(self) -> None:
         for broker in self._brokers.values():
@@ -305,6 +514,7 @@ class Cluster:
 
     def abort(self) -> None:
         """Make pending requests fail. Another thread may call this."""
+        self.retrier.abort()
         for broker in [*self._brokers.values()]:
             broker.connection.abort()
 
@@ -313,18 +523,6 @@ class Cluster:
 
     def __exit__(self, *_: object) -> None:
         self.close()
-
-
-class RetryingCluster(Cluster):
-    """A cluster that waits for unavailable brokers. Its requests may be sent twice, so they must be idempotent."""
-
-    @classmethod
-    def bootstrap(cls, *args: Any) -> Cluster:
-        # Retry only a ConnectionError: a peer that closes the connection at once may speak another protocol.
-        return retry_while_unavailable(partial(super().bootstrap, *args), ConnectionError)
-
-    def send(self, *args: Any, **kwargs: Any) -> Any:
-        return retry_while_unavailable(partial(super().send, *args, **kwargs), OSError)
 
 
 def bootstrap_addresses(bootstrap_server: str, client: ClientSettings) -> list[tuple[str, int]]:
@@ -336,37 +534,21 @@ def bootstrap_addresses(bootstrap_server: str, client: ClientSettings) -> list[t
     return [(host or "localhost", port) for host, port in addresses]
 
 
-def retry_while_unavailable(operation: Callable[[], Result], transient: type[OSError]) -> Result:
-    """Call `operation` again for as long as it fails with a cause of type `transient`, up to a timeout."""
-    clock = SystemClock()
-    deadline_ms = clock.monotonic_ms() + RESTART_TIMEOUT_MS
-    has_reported = False
-    while True:
-        try:
-            return operation()
-        except BrokerUnavailable as error:
-            cause = error.__cause__
-            is_permanent = not isinstance(cause, transient) or isinstance(cause, AuthenticationFailed)
-            if (
-                is_permanent
-                or isinstance(error, AdvertisedAddressUnreachable)
-                or clock.monotonic_ms() > deadline_ms
-            ):
-                raise
-            if not has_reported:
-                has_reported = True
-                print_notice(f"{error}. Retrying for up to {RESTART_TIMEOUT_MS // 1000} s.")
-            system.time.sleep(RETRY_BACKOFF_S)
+def is_rejection(failure: BrokerUnavailable) -> bool:
+    return isinstance(failure.__cause__, Exception) and is_misconfiguration(failure.__cause__)
 
 
-def attempts(timeout_ms: int = RETRY_TIMEOUT_MS) -> Iterator[None]:
-    """Yield once for each attempt of a retry loop, with a backoff in between, until the timeout."""
-    clock = SystemClock()
-    deadline_ms = clock.monotonic_ms() + timeout_ms
-    yield
-    while clock.monotonic_ms() < deadline_ms:
-        system.time.sleep(RETRY_BACKOFF_S)
-        yield
+def api_name(request: Any) -> str:
+    return str(request._group.name.removesuffix("Request"))
+
+
+def require_version(
+    request: Any, broker: ConnectedBroker, address: Address, versions: Versions | None
+) -> int:
+    version = negotiate_version(request._group, broker, versions)
+    if version is None:
+        raise CommandError(f"{format_address(address)}: this broker does not support {api_name(request)}")
+    return version
 
 
 def negotiate_version(request: Any, broker: ConnectedBroker, versions: Versions | None) -> int | None:

@@ -1,4 +1,4 @@
-"""A blocking connection to a broker, with one request in flight.
+"""A blocking connection to a broker.
 
 It uses plain sockets, because importing Trio takes longer than a whole command.
 """
@@ -64,6 +64,7 @@ class BrokerConnection:
         self._clock = SystemClock()
         self._used_ms = self._clock.monotonic_ms()
         self._replace_at_ms = math.inf
+        self._muted_until_ms = 0
 
     def limit_lifetime(self, lifetime_ms: int) -> None:
         """Record that a SASL session has just begun, after which the broker closes the connection (KIP-368)."""
@@ -84,19 +85,39 @@ class BrokerConnection:
         self, version: int, request: TypedRequest[Response], timeout_s: float = REQUEST_TIMEOUT_S
     ) -> Response:
         """Send a request and return the response. After an OSError, which includes a timeout, the connection is unusable."""
+        self.write(version, request, timeout_s)
+        return self.read(version, request, timeout_s)
+
+    def write(self, version: int, request: TypedRequest[Any], timeout_s: float = REQUEST_TIMEOUT_S) -> None:
+        """Send a request without waiting for the response. Call `read` for each such request, in the same order."""
         api: Any = request._group
-        self._used_ms = self._clock.monotonic_ms()
-        self._stream.settimeout(timeout_s)
+        self._start_timeout(timeout_s)
         self._stream.sendall(self._side.encode_request(api, version, request))
+
+    def _start_timeout(self, timeout_s: float) -> None:
+        # A broker ignores a throttled connection for `throttle_time_ms` (KIP-219).
+        self._used_ms = self._clock.monotonic_ms()
+        self._stream.settimeout(timeout_s + max(self._muted_until_ms - self._used_ms, 0) / 1000)
+
+    def read(
+        self, version: int, request: TypedRequest[Response], timeout_s: float = REQUEST_TIMEOUT_S
+    ) -> Response:
+        """Return the response to the oldest request that has none yet."""
+        api: Any = request._group
+        self._start_timeout(timeout_s)
         try:
-            while data := self._stream.recv(READ_BYTES):
-                if (response := self._side.receive_response(data, api.response, version)) is not None:
-                    return cast(Response, response)
+            # The previous read may have received this response too.
+            response = self._side.receive_response(b"", api.response, version)
+            while response is None and (data := self._stream.recv(READ_BYTES)):
+                response = self._side.receive_response(data, api.response, version)
         except FrameError:
             raise
         except WireError as error:
             raise NoResponse(f"the response is not in Kafka's protocol: {error}") from error
-        raise NoResponse("the server closed the connection")
+        if response is None:
+            raise NoResponse("the server closed the connection")
+        self._muted_until_ms = self._clock.monotonic_ms() + getattr(response, "throttle_time_ms", 0)
+        return cast(Response, response)
 
     def close(self) -> None:
         self._detects_dead_peer = False

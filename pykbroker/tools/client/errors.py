@@ -48,6 +48,8 @@ class CommandError(StartError):
     is_final = False
     code: ErrorCode | None = None
     """The error that a broker has returned, if that is the cause."""
+    may_have_been_applied = False
+    """The outcome of an attempt is unknown, and the message says so."""
 
     def __init__(self, message: str, exit_code: int = 1) -> None:
         super().__init__(message, exit_code)
@@ -63,6 +65,11 @@ class NotFound(CommandError):
 
 class BrokerUnavailable(CommandError):
     """A broker does not respond."""
+
+    is_transient = False
+    """A restart can be the cause, as opposed to a wrong address, certificate or password."""
+    was_sent = False
+    """The broker may have received the request."""
 
     def __init__(self, message: str) -> None:
         super().__init__(message, ExitCode.UNAVAILABLE)
@@ -162,6 +169,14 @@ def advertised_address_error(
     cause = f"{bootstrap} responds, but broker {node} is advertised at {address}, which cannot be reached: {reason}"
     fix = "that broker is down, or its advertised.listeners is wrong"
     return AdvertisedAddressUnreachable(f"{cause}; {fix}")
+
+
+def is_misconfiguration(error: Exception) -> bool:
+    """Return whether a connection has failed in a way that no restart of a broker explains."""
+    import ssl  # noqa: PLC0415
+
+    is_alert = isinstance(error, ssl.SSLError) and "_ALERT_" in (getattr(error, "reason", None) or "")
+    return is_alert or isinstance(error, AuthenticationFailed | FrameError | ssl.SSLCertVerificationError)
 
 
 def known_cause(error: Exception) -> str | None:

@@ -22,7 +22,6 @@ from pykbroker.tools.client.group_requests import (
     flatten_partitions,
     is_described,
     parse_member,
-    send_to_coordinator,
     send_to_coordinators,
 )
 from wire.errors import WireError
@@ -48,10 +47,7 @@ class ListedGroup(NamedTuple):
 def list_all_groups(cluster: Cluster) -> list[ListedGroup]:
     """List the groups of all brokers, sorted by name."""
     groups = []
-    for node in cluster.nodes():
-        if cluster.skips(node):
-            continue
-        response = cluster.send(ListGroupsRequest(), node)
+    for node, response in cluster.send_to_all(ListGroupsRequest()).items():
         require_success(response, f"cannot list the groups of broker {node}")
         groups += [
             ListedGroup(row.group_id, row.group_state, row.group_type.lower(), row.protocol_type, node)
@@ -174,7 +170,7 @@ def parse_assignment(data: bytes) -> list[TopicPartition]:
 def delete_group(cluster: Cluster, name: str) -> ApiError | None:
     """Delete a group. Return the broker's error, or None on success."""
     request = DeleteGroupsRequest(groups_names=[name])
-    (row,) = send_to_coordinator(cluster, name, request).results
+    (row,) = cluster.send_to_coordinator(name, request).results
     return ApiError(error_of(row.error_code), row.error_message) if row.error_code else None
 
 

@@ -16,7 +16,6 @@ from pykbroker.tools.client.group_requests import (
     CommittedOffset,
     Group,
     GroupMember,
-    send_to_coordinator,
     send_to_coordinators,
 )
 from pykbroker.tools.client.share_group_requests import set_start_offsets, start_offsets
@@ -99,7 +98,7 @@ def fetch_offsets(
         rows = {
             name: (
                 node,
-                send_to_coordinator(cluster, name, OffsetFetchRequest(group_id=name, topics=None), (2, 7)),
+                cluster.send_to_coordinator(name, OffsetFetchRequest(group_id=name, topics=None), (2, 7)),
             )
             for name, node in groups.items()
         }
@@ -252,7 +251,7 @@ def commit(
         request = OffsetCommitRequest(
             group_id=name, generation_id_or_member_epoch=generation, member_id=member, topics=rows
         )
-        for topic_row in send_to_coordinator(cluster, name, request).topics:
+        for topic_row in cluster.send_to_coordinator(name, request).topics:
             for each in topic_row.partitions:
                 require_success(each, f"{topic_row.name}-{each.partition_index}", "READ")
 
@@ -269,7 +268,7 @@ def delete_offsets(
         for topic, numbers in group_by_topic(partitions).items()
     ]
     request = OffsetDeleteRequest(group_id=name, topics=rows)
-    response = send_to_coordinator(cluster, name, request)
+    response = cluster.send_to_coordinator(name, request)
     return response.error_code, {
         (topic.name, each.partition_index): each.error_code
         for topic in response.topics

@@ -2,25 +2,14 @@
 
 from __future__ import annotations
 
-from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
 
 from pykbroker.tools.client import TopicPartition
-from pykbroker.tools.client.cluster import Cluster, Versions, attempts
-from pykbroker.tools.client.errors import broker_error, require_success
-from wire.client_protocol import Response
+from pykbroker.tools.client.cluster import Cluster, Versions
+from pykbroker.tools.client.errors import require_success
+from pykbroker.tools.client.retries import RetryRule
 from wire.errors import ErrorCode
-from wire.schema import has_error
-
-if TYPE_CHECKING:
-    from wire.typed import TypedRequest
-
-FAILOVER_ERRORS = (
-    ErrorCode.COORDINATOR_LOAD_IN_PROGRESS,
-    ErrorCode.COORDINATOR_NOT_AVAILABLE,
-    ErrorCode.NOT_COORDINATOR,
-)
 
 MAX_GROUPS_PER_REQUEST = 100
 """The members and offsets of that many groups have to fit into one response."""
@@ -81,37 +70,31 @@ class Group(NamedTuple):
 def send_to_coordinators(
     cluster: Cluster, groups: Mapping[str, int], build_request: Callable[[Sequence[str]], Any]
 ) -> dict[str, tuple[int, Any]]:
-    """Send batched requests about groups, and return each group's coordinator and response entry.
+    """Send batched read-only requests about groups, and return each group's coordinator and response entry.
 
-    `groups` maps each group to the coordinator that is tried first. Requests are retried during a coordinator failover.
+    `groups` maps each group to the coordinator that is tried first.
     """
-    results: dict[str, tuple[int, Any]] = {}
-    remaining = groups
-    for _ in attempts():
-        by_node = defaultdict(list)
-        for name, node in remaining.items():
-            by_node[node].append(name)
-        for node, names in by_node.items():
-            for start in range(0, len(names), MAX_GROUPS_PER_REQUEST):
-                response = cluster.send(build_request(names[start : start + MAX_GROUPS_PER_REQUEST]), node)
-                results |= {row.group_id: (node, row) for row in response.groups}
-        retriable = [name for name in remaining if results[name][1].error_code in FAILOVER_ERRORS]
-        if not retriable:
-            return results
-        remaining = {name: cluster.coordinator(name) for name in retriable}
-    raise broker_error(results[retriable[0]][1].error_code, None, f"group {retriable[0]}")
+    coordinators = dict(groups)
+
+    def locate(names: list[str], is_retry: bool) -> dict[str, int]:
+        if is_retry:
+            coordinators.update({name: cluster.coordinator(name) for name in names})
+        return {name: coordinators[name] for name in names}
+
+    def send(node: int, names: list[str]) -> dict[str, Any]:
+        rows: dict[str, Any] = {}
+        for start in range(0, len(names), MAX_GROUPS_PER_REQUEST):
+            response = cluster.send_once(build_request(names[start : start + MAX_GROUPS_PER_REQUEST]), node)
+            rows |= {row.group_id: row for row in response.groups}
+        return rows
+
+    rule = RetryRule(describe="group {}".format, rows=lambda row: [row])
+    rows = cluster.send_by_key(groups, locate, send, rule).results
+    return {name: (coordinators[name], row) for name, row in rows.items()}
 
 
-def send_to_coordinator(
-    cluster: Cluster, name: str, request: TypedRequest[Response], versions: Versions | None = None
-) -> Response:
-    """Send a request to a group's coordinator, retrying during a coordinator failover."""
-    for _ in attempts():
-        response = cluster.send(request, cluster.coordinator(name), versions)
-        code = next((code for code in FAILOVER_ERRORS if has_error(response, code)), None)
-        if code is None:
-            return response
-    raise broker_error(code or 0, None, f"group {name}")
+def send_to_coordinator(cluster: Cluster, name: str, request: Any, versions: Versions | None = None) -> Any:
+    return cluster.send_to_coordinator(name, request, versions)
 
 
 def is_described(row: Any, name: str) -> bool:

@@ -11,6 +11,7 @@ from pykbroker.tools.client import TopicPartition
 from pykbroker.tools.client.cluster import Cluster
 from pykbroker.tools.client.connection import REQUEST_TIMEOUT_S
 from pykbroker.tools.client.errors import CommandError, require_success
+from pykbroker.tools.client.retries import BRIEF
 from pykbroker.tools.client.topic_lookup import group_by_topic, partitions_by_key
 from wire.messages.describe_log_dirs import (
     DescribableLogDirTopic,
@@ -67,7 +68,7 @@ def partition_sizes(
     sizes: dict[TopicPartition, int] = {}
     for leader, partitions in by_leader.items():
         # The leader may be down or lack the API, and the user may lack the DESCRIBE permission on the cluster.
-        with suppress(CommandError):
+        with suppress(CommandError), cluster.retrier.using(BRIEF):
             sizes |= replica_sizes(describe_log_dirs(cluster, leader, partitions, timeout_s))
     return sizes
 

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any
 from pykbroker.tools.client import TopicPartition
 from pykbroker.tools.client.cluster import Cluster
 from pykbroker.tools.client.errors import BrokerUnavailable
+from pykbroker.tools.client.retries import BRIEF
 from pykbroker.tools.client.topic_lookup import LATEST, eligible_leaders, group_by_topic, partitions_by_key
 from wire.errors import ErrorCode
 from wire.messages.list_offsets import ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic
@@ -72,7 +73,8 @@ def log_ends(
         for name, indexes in group_by_topic(partitions).items()
     ]
     try:
-        response = cluster.send(ListOffsetsRequest(replica_id=DEBUGGING_REPLICA_ID, topics=topics), node)
+        with cluster.retrier.using(BRIEF):
+            response = cluster.send(ListOffsetsRequest(replica_id=DEBUGGING_REPLICA_ID, topics=topics), node)
     except BrokerUnavailable:
         return {}
     return {

@@ -25,16 +25,17 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from pykbroker.base.text.words import join_first
 from pykbroker.tools.client import TopicPartition
-from pykbroker.tools.client.cluster import Cluster, attempts
+from pykbroker.tools.client.cluster import Cluster
 from pykbroker.tools.client.errors import CommandError, print_notice, require_success
 from pykbroker.tools.client.record_reader import fetch
+from pykbroker.tools.client.retries import SETTLE_TIMEOUT_MS, polls
 from pykbroker.tools.client.topic_lookup import (
     EARLIEST,
     LATEST,
     current_metadata,
     list_offsets,
+    list_offsets_entries,
     partitions_by_key,
-    settled_offset_entries,
 )
 from pykbroker.tools.client.transaction_requests import all_transactions, describe_producers
 from wire.errors import ErrorCode
@@ -74,7 +75,9 @@ def readable_ends(
     With `skip_errors`, omit the partitions for which the leader returns an error.
     """
     ends = ReadableEnds({}, [])
-    for tp, row in sorted(settled_offset_entries(cluster, topics, LATEST, committed_only).items()):
+    for tp, row in sorted(
+        list_offsets_entries(cluster, topics, LATEST, committed_only, SETTLE_TIMEOUT_MS).items()
+    ):
         if row.error_code in UNCERTAIN_END_ERRORS:
             ends.uncertain.append(tp)
         elif not (skip_errors and row.error_code):
@@ -106,7 +109,7 @@ def stable_ends(
     """Wait until no transaction is open before these ends. Return them, lowered to where one is still open."""
     stable = dict.fromkeys(ends, 0)
     waiting = [tp for tp, end in ends.items() if end > 0]
-    for attempt, _ in enumerate(attempts(timeout_ms)):
+    for attempt, _ in enumerate(polls(timeout_ms)):
         if attempt == SILENT_ATTEMPTS:
             topic, number = waiting[0]
             print_notice(f"Waiting up to {timeout_ms // 1000} s for an open transaction in {topic}-{number}.")

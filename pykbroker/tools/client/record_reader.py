@@ -5,23 +5,22 @@ An export cannot use librdkafka, which returns only records and truncates a head
 
 from __future__ import annotations
 
-from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import suppress
 from typing import NamedTuple
 
-from pykbroker.base.machine import system
-from pykbroker.base.machine.clock import SystemClock
-from pykbroker.tools.client.cluster import RETRY_BACKOFF_S, Cluster
-from pykbroker.tools.client.errors import (
-    BrokerUnavailable,
-    CommandError,
-    NotFound,
-    broker_error,
-    damaged_batch_error,
-    error_of,
+from pykbroker.tools.client import TopicPartition
+from pykbroker.tools.client.cluster import Cluster
+from pykbroker.tools.client.errors import CommandError, NotFound, broker_error, damaged_batch_error
+from pykbroker.tools.client.topic_lookup import (
+    EARLIEST,
+    NO_LEADER,
+    Leaderless,
+    current_metadata,
+    leaders_of,
+    list_offsets,
+    require_topics,
+    send_to_leaders,
 )
-from pykbroker.tools.client.topic_lookup import EARLIEST, current_metadata, list_offsets, require_topics
 from wire.errors import ErrorCode, WireError
 from wire.messages.fetch import FetchPartition, FetchRequest, FetchTopic, PartitionData
 from wire.records.compression import MAX_LIMIT
@@ -34,8 +33,6 @@ MAX_WAIT_MS = 500
 NO_TOPIC_ID = bytes(16)
 TOPIC_ID_VERSIONS = (4, 18)
 """The usable Fetch versions if the topic ID is known. The newer ones use the ID, and so never read a recreated topic."""
-# How long a broker that has responded before may take to restart, or to be replaced as the leader.
-UNAVAILABLE_TIMEOUT_MS = 300_000
 
 
 class FetchedRecord(NamedTuple):
@@ -96,10 +93,8 @@ class RecordReader:
         self._ends = None if ends is None else dict(ends)
         self._committed_only = committed_only
         self._skips_deleted = skips_deleted
-        self._leaders: dict[int, int] = {}
+        self._leaders: dict[TopicPartition, int] = {}
         self._topic_id = NO_TOPIC_ID
-        self._clock = SystemClock()
-        self._retry_deadline_ms = 0  # Do not wait for a broker that has never responded.
 
     def unfinished_partitions(self) -> list[int]:
         """Return the partitions that have not been read to their end."""
@@ -117,53 +112,40 @@ class RecordReader:
         return [record for fetched in self.fetch() for record in self._visible_records(fetched)]
 
     def fetch(self) -> list[FetchedBatches]:
-        """Return the next batches as they are stored."""
+        """Return the next batches as they are stored. Raise CommandError if a partition fails until the deadline."""
+        cluster = self._cluster
+        partitions = [(self._topic, number) for number in self.unfinished_partitions()]
         if not self._leaders:
-            self._find_leaders()
-        by_leader = defaultdict(list)
-        for number in self.unfinished_partitions():
-            by_leader[self._leaders.get(number, -1)].append(number)
-        leaderless = by_leader.pop(-1, [])
-        fetched = []
-        for leader, numbers in by_leader.items():
-            positions = {number: self.positions[number] for number in numbers}
-            wait_ms = MAX_WAIT_MS // len(by_leader)
-            try:
-                response = fetch(
-                    self._cluster,
-                    self._topic,
-                    leader,
-                    positions,
-                    wait_ms,
-                    self._committed_only,
-                    self._topic_id,
-                )
-            except BrokerUnavailable:
-                if self._clock.monotonic_ms() > self._retry_deadline_ms:
-                    raise
-                leaderless += numbers  # Other brokers will take over these partitions.
-                continue
-            self._retry_deadline_ms = self._clock.monotonic_ms() + UNAVAILABLE_TIMEOUT_MS
-            for row in response:
-                # Kafka lists CORRUPT_MESSAGE as retriable, but a broker returns it only if no intact replica can lead.
-                is_damaged = row.error_code == ErrorCode.CORRUPT_MESSAGE
-                if row.error_code and error_of(row.error_code).retriable and not is_damaged:
-                    leaderless.append(row.partition_index)
-                else:
-                    fetched.append(self._process_partition(row))
-        if leaderless:
-            system.time.sleep(RETRY_BACKOFF_S)  # Give the leader election some time.
-            with suppress(BrokerUnavailable):
-                self._find_leaders()
-        return fetched
+            self._find_leaders(cluster, partitions)
+        leaders = {tp: self._leaders.get(tp, NO_LEADER) for tp in partitions}
+        wait_ms = MAX_WAIT_MS // max(len({*leaders.values()}), 1)
 
-    def _find_leaders(self) -> None:
-        (topic,) = require_topics(self._cluster, [self._topic])
+        def send(leader: int, led: list[TopicPartition]) -> dict[TopicPartition, PartitionData]:
+            positions = {number: self.positions[number] for _, number in led}
+            rows = fetch(
+                cluster, self._topic, leader, positions, wait_ms, self._committed_only, self._topic_id
+            )
+            return {(self._topic, row.partition_index): row for row in rows}
+
+        with cluster.retrier.using(cluster.retrier.policy.for_transfer()):
+            rows = send_to_leaders(cluster, leaders, send, find_leaders=self._find_leaders)
+        return [
+            self._process_partition(
+                PartitionData(partition_index=number, error_code=row.error_code)
+                if isinstance(row, Leaderless)
+                else row
+            )
+            for (_, number), row in rows.items()
+        ]
+
+    def _find_leaders(self, cluster: Cluster, partitions: list[TopicPartition]) -> dict[TopicPartition, int]:
+        (topic,) = require_topics(cluster, [self._topic])
         topic_id = bytes(topic.topic_id)
         if self._topic_id not in (NO_TOPIC_ID, topic_id):
             raise NotFound(f"topic {self._topic} was deleted and recreated while it was being read")
         self._topic_id = topic_id
-        self._leaders = {each.partition_index: each.leader_id for each in topic.partitions}
+        self._leaders = leaders_of([topic])
+        return {tp: self._leaders.get(tp, NO_LEADER) for tp in partitions}
 
     def _process_partition(self, row: PartitionData) -> FetchedBatches:
         number = row.partition_index
@@ -222,7 +204,7 @@ def fetch(
     committed_only: bool = False,
     topic_id: bytes = NO_TOPIC_ID,
 ) -> list[PartitionData]:
-    """Fetch partitions from their leader at the given offsets. An entry of the result may have an error code."""
+    """Make one attempt to fetch partitions from their leader. An entry of the result may have an error code."""
     rows = [
         FetchPartition(partition=number, fetch_offset=offset, partition_max_bytes=PARTITION_MAX_BYTES)
         for number, offset in positions.items()
@@ -234,7 +216,7 @@ def fetch(
         isolation_level=int(committed_only),
         topics=[FetchTopic(topic=topic, topic_id=topic_id, partitions=rows)],
     )
-    response = cluster.send(request, leader, None if topic_id == NO_TOPIC_ID else TOPIC_ID_VERSIONS)
+    response = cluster.send_once(request, leader, None if topic_id == NO_TOPIC_ID else TOPIC_ID_VERSIONS)
     if response.error_code:  # The error applies to the whole request.
         return [PartitionData(partition_index=number, error_code=response.error_code) for number in positions]
     return [row for topic_row in response.responses for row in topic_row.partitions]

@@ -28,9 +28,8 @@ from pykbroker.base.machine.clock import SystemClock
 from pykbroker.base.processes.standard_streams import has_reader
 from pykbroker.base.text.java_patterns import compile_pattern
 from pykbroker.tools.client import TopicPartition
-from pykbroker.tools.client.cluster import Cluster, attempts
+from pykbroker.tools.client.cluster import Cluster
 from pykbroker.tools.client.errors import CommandError, damaged_batch_error, print_notice
-from pykbroker.tools.client.group_requests import send_to_coordinator
 from pykbroker.tools.client.librdkafka import (
     CONSUMER_PROTOCOL_SINCE,
     OutageNotifier,
@@ -41,6 +40,7 @@ from pykbroker.tools.client.librdkafka import (
     raise_unless_transient,
 )
 from pykbroker.tools.client.offset_target import parse_target, resolve_target
+from pykbroker.tools.client.retries import polls
 from pykbroker.tools.client.topic_lookup import all_topics, require_topics
 from pykbroker.tools.client.topic_requests import auto_create_unless_typo
 from wire.messages.api_versions import ApiVersionsRequest
@@ -430,8 +430,8 @@ def membership_settings(
         return {}
     try:
         request = DescribeGroupsRequest(groups=[group])
-        for _ in attempts():
-            response = send_to_coordinator(cluster, group, request)
+        for _ in polls():
+            response = cluster.send_to_coordinator(group, request)
             row = response.groups[0]
             if row.protocol_data or not row.members:  # Otherwise a rebalance has yet to choose the assignor.
                 break

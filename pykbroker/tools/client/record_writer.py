@@ -113,7 +113,7 @@ class RecordWriter:
             leader = self._leaders[partition]
             if leader >= 0:
                 try:
-                    response = self._cluster.send(request, leader)
+                    response = self._cluster.send_once(request, leader)
                 except BrokerUnavailable as error:
                     if not is_idempotent and not isinstance(error, AdvertisedAddressUnreachable):
                         raise

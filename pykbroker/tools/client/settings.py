@@ -54,6 +54,7 @@ JAAS = "sasl.jaas.config"
 HOSTNAME_VERIFICATION = "ssl.endpoint.identification.algorithm"
 CERTIFICATE_VERIFICATION = "enable.ssl.certificate.verification"
 BOOTSTRAP_SERVERS = "bootstrap.servers"
+API_TIMEOUT = "default.api.timeout.ms"
 ADDRESS_VARIABLE = "PYKBROKER_BOOTSTRAP_SERVER"
 DEFAULT_ADDRESS = "127.0.0.1:9092"
 EXPORT = re.compile(r"^[ \t]*export[ \t]+", re.MULTILINE)
@@ -93,6 +94,14 @@ class ClientSettings:
     @property
     def mechanism(self) -> str:
         return self.values.get("sasl.mechanism", "GSSAPI")
+
+    @property
+    def api_timeout_ms(self) -> int | None:
+        """How long the user wants a request to be repeated, if that is set. Raise ConfigError for an invalid value."""
+        text = self.values.get(API_TIMEOUT)
+        if text is not None and not (text.isascii() and text.isdigit()):
+            raise ConfigError(API_TIMEOUT, text, "give a number of milliseconds")
+        return None if text is None else int(text)
 
     @property
     def verifies_certificate(self) -> bool:
@@ -163,6 +172,7 @@ def read_client_settings(path: str | None, overrides: Mapping[str, str] = {}) ->
         known = canonical_name(name)
         if (
             known
+            and known != API_TIMEOUT
             and not known.startswith(CONNECTION_PREFIXES)
             and not to_librdkafka({known: overrides[name]})
         ):

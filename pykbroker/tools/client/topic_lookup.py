@@ -4,15 +4,22 @@ from __future__ import annotations
 
 import uuid
 from collections import defaultdict
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from copy import copy
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from pykbroker.base.text.words import closest_name, join_first
 from pykbroker.core.cluster.topics import invalid_topic_name
 from pykbroker.tools.client import TopicPartition
-from pykbroker.tools.client.cluster import Cluster, attempts
+from pykbroker.tools.client.cluster import Cluster
 from pykbroker.tools.client.errors import CommandError, NotFound, broker_error
+from pykbroker.tools.client.request_effects import Effect
+from pykbroker.tools.client.retries import (
+    BRIEF_TIMEOUT_MS,
+    LEADER_ERRORS,
+    Result,
+    RetryRule,
+)
 from wire.errors import ErrorCode
 from wire.messages.describe_topic_partitions import (
     Cursor,
@@ -32,11 +39,23 @@ if TYPE_CHECKING:
 
 LATEST, EARLIEST, MAX_TIMESTAMP = -1, -2, -3
 """The special timestamps of ListOffsets. MAX_TIMESTAMP selects the record with the largest timestamp (KIP-734)."""
-ELECTION_ERRORS = (
-    ErrorCode.NOT_LEADER_OR_FOLLOWER,
-    ErrorCode.LEADER_NOT_AVAILABLE,
-    ErrorCode.OFFSET_NOT_AVAILABLE,
-)
+NO_LEADER = -1
+
+
+class Leaderless(NamedTuple):
+    """The result for a partition that no request could be sent for."""
+
+    error_code: int = ErrorCode.LEADER_NOT_AVAILABLE
+    error_message: str | None = None
+
+
+def format_partition(tp: TopicPartition) -> str:
+    return f"{tp[0]}-{tp[1]}"
+
+
+def leader_rule(effect: Effect = Effect.READ, error_timeout_ms: int | None = None) -> RetryRule:
+    """Return the retry rule for requests to leaders, whose results are the entries of single partitions."""
+    return RetryRule(effect, LEADER_ERRORS, error_timeout_ms, format_partition, rows=lambda row: [row])
 
 
 def group_by_topic(partitions: Iterable[TopicPartition]) -> dict[str, list[int]]:
@@ -105,6 +124,54 @@ def require_leaders(topics: Iterable[MetadataResponseTopic], found: Collection[T
         raise CommandError(f"there is no leader of {join_first(missing)}")
 
 
+def leaders_of(topics: Iterable[MetadataResponseTopic]) -> dict[TopicPartition, int]:
+    """Return each partition's leader, or NO_LEADER."""
+    return {tp: each.leader_id for tp, each in partitions_by_key(topics).items()}
+
+
+def current_leaders(cluster: Cluster, partitions: Collection[TopicPartition]) -> dict[TopicPartition, int]:
+    """Request the leaders of these partitions. Raise NotFound if a topic has been deleted."""
+    leaders = leaders_of(require_topics(cluster, group_by_topic(partitions)))
+    return {tp: leaders.get(tp, NO_LEADER) for tp in partitions}
+
+
+def send_to_leaders(
+    cluster: Cluster,
+    leaders: Mapping[TopicPartition, int],
+    send: Callable[[int, list[TopicPartition]], Mapping[TopicPartition, Result]],
+    rule: RetryRule | None = None,
+    find_leaders: Callable[[Cluster, list[TopicPartition]], Mapping[TopicPartition, int]] = current_leaders,
+) -> dict[TopicPartition, Result | Leaderless]:
+    """Send a request to the leaders of partitions, and wait for those that have none. An entry may have an error code.
+
+    Args:
+        leaders: The partitions, with the leaders to try first, as from `leaders_of`.
+        send: Calls `Cluster.send_once` for a leader and its partitions, and returns the entry of each.
+        rule: A variant of `leader_rule`.
+        find_leaders: Returns the leaders for a retry, and omits the partitions to give up.
+    """
+
+    def locate(partitions: list[TopicPartition], is_retry: bool) -> Mapping[TopicPartition, int]:
+        return find_leaders(cluster, partitions) if is_retry else leaders
+
+    def send_if_led(
+        leader: int, partitions: list[TopicPartition]
+    ) -> Mapping[TopicPartition, Result | Leaderless]:
+        return dict.fromkeys(partitions, Leaderless()) if leader < 0 else send(leader, partitions)
+
+    return cluster.send_by_key(leaders, locate, send_if_led, rule or leader_rule()).results
+
+
+def await_leaders(cluster: Cluster, topics: Sequence[MetadataResponseTopic]) -> list[MetadataResponseTopic]:
+    """Wait until the partitions have leaders, and return their metadata. At the deadline, some may still have none."""
+    leaders = leaders_of(topics)
+    if NO_LEADER not in leaders.values():
+        return list(topics)
+    send_to_leaders(cluster, leaders, lambda _leader, _partitions: {})
+    current = {each.name: each for each in current_metadata(cluster, leaders)}
+    return [current.get(topic.name, topic) for topic in topics]
+
+
 def topic_metadata(cluster: Cluster, names: Iterable[str]) -> dict[str, MetadataResponseTopic]:
     """Return the metadata of topics without creating any. An entry may have an error code."""
     topics = [MetadataRequestTopic(name=name) for name in names]
@@ -153,15 +220,15 @@ def list_offsets(
 ) -> dict[TopicPartition, int]:
     """Return each partition's first offset at or after a time in milliseconds, or -1 if there is none.
 
-    Partitions without a leader are omitted. The request is retried for those whose leader has just changed.
+    Partitions without a leader are omitted. A caller that needs all of them calls `await_leaders` first.
 
     Args:
         time: May also be LATEST or EARLIEST.
         committed_only: LATEST means the last stable offset.
-        skip_errors: Also omit the partitions for which the leader returns an error, without a retry.
+        skip_errors: Also omit the partitions for which the leader returns an error, after only a brief retry.
     """
-    request_entries = list_offsets_entries if skip_errors else settled_offset_entries
-    entries = request_entries(cluster, topics, time, committed_only)
+    error_timeout_ms = BRIEF_TIMEOUT_MS if skip_errors else None
+    entries = list_offsets_entries(cluster, topics, time, committed_only, error_timeout_ms)
     offsets = {}
     for (name, number), row in entries.items():
         if not row.error_code:
@@ -196,36 +263,38 @@ def offset_bounds(
     )
 
 
-def settled_offset_entries(
-    cluster: Cluster, topics: Sequence[MetadataResponseTopic], time: int, committed_only: bool = False
-) -> dict[TopicPartition, ListOffsetsPartitionResponse]:
-    """Like `list_offsets_entries`, but retry for the partitions whose leader has just changed or is still flushing."""
-    entries: dict[TopicPartition, ListOffsetsPartitionResponse] = {}
-    moved: list[TopicPartition] = []
-    for _ in attempts():
-        if moved:
-            topics = current_metadata(cluster, moved)
-        entries |= list_offsets_entries(cluster, topics, time, committed_only)
-        moved = [tp for tp, row in entries.items() if row.error_code in ELECTION_ERRORS]
-        if not moved:
-            break
-    return entries
-
-
 def list_offsets_entries(
-    cluster: Cluster, topics: Sequence[MetadataResponseTopic], time: int, committed_only: bool = False
+    cluster: Cluster,
+    topics: Sequence[MetadataResponseTopic],
+    time: int,
+    committed_only: bool = False,
+    error_timeout_ms: int | None = None,
 ) -> dict[TopicPartition, ListOffsetsPartitionResponse]:
-    """Send ListOffsets to the leaders, and return each partition's entry, which may have an error code."""
-    by_leader: dict[int, dict[str, list[ListOffsetsPartition]]] = defaultdict(lambda: defaultdict(list))
-    for topic in topics:
-        for partition in topic.partitions:
-            row = ListOffsetsPartition(partition_index=partition.partition_index, timestamp=time)
-            if partition.leader_id >= 0 and not cluster.skips(partition.leader_id):
-                by_leader[partition.leader_id][topic.name or ""].append(row)
-    entries: dict[TopicPartition, ListOffsetsPartitionResponse] = {}
-    for leader, by_topic in by_leader.items():
-        rows = [ListOffsetsTopic(name=name, partitions=partitions) for name, partitions in by_topic.items()]
+    """Send ListOffsets for the partitions that have a leader, and return their entries, which may have an error code."""
+
+    def usable(leaders: Mapping[TopicPartition, int]) -> dict[TopicPartition, int]:
+        return {tp: leader for tp, leader in leaders.items() if leader >= 0 and not cluster.skips(leader)}
+
+    def find_leaders(cluster: Cluster, partitions: list[TopicPartition]) -> dict[TopicPartition, int]:
+        leaders = leaders_of(topic_metadata(cluster, group_by_topic(partitions)).values())
+        return {tp: leaders[tp] for tp in partitions if tp in leaders and not cluster.skips(leaders[tp])}
+
+    def send(
+        leader: int, partitions: list[TopicPartition]
+    ) -> dict[TopicPartition, ListOffsetsPartitionResponse]:
+        rows = [
+            ListOffsetsTopic(
+                name=name,
+                partitions=[ListOffsetsPartition(partition_index=each, timestamp=time) for each in numbers],
+            )
+            for name, numbers in group_by_topic(partitions).items()
+        ]
         request = ListOffsetsRequest(replica_id=-1, isolation_level=int(committed_only), topics=rows)
-        for entry in cluster.send(request, leader).topics:
-            entries |= {(entry.name, each.partition_index): each for each in entry.partitions}
-    return entries
+        response = cluster.send_once(request, leader)
+        return {
+            (topic.name, each.partition_index): each for topic in response.topics for each in topic.partitions
+        }
+
+    rule = leader_rule(error_timeout_ms=error_timeout_ms)
+    entries = send_to_leaders(cluster, usable(leaders_of(topics)), send, rule, find_leaders)
+    return {tp: entry for tp, entry in entries.items() if not isinstance(entry, Leaderless)}

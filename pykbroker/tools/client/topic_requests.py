@@ -1,14 +1,22 @@
-"""Topic requests: CreateTopics, CreatePartitions, DeleteTopics and automatic topic creation."""
+"""Topic requests: CreateTopics, CreatePartitions, DeleteTopics and automatic topic creation.
+
+None of these is idempotent: after a lost response, the repeated request fails because of the first one. So each function
+compares the topic's metadata from before the first attempt with that after the failure.
+"""
 
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from difflib import SequenceMatcher
-from typing import TYPE_CHECKING
+from operator import attrgetter
+from typing import TYPE_CHECKING, Any
 
-from pykbroker.tools.client.cluster import Cluster, attempts
-from pykbroker.tools.client.errors import print_notice
+from pykbroker.tools.client.cluster import Cluster
+from pykbroker.tools.client.config_requests import TOPIC, describe_configs
+from pykbroker.tools.client.errors import CommandError, broker_error, print_notice
+from pykbroker.tools.client.request_effects import Effect, effect_of, with_uncertainty
+from pykbroker.tools.client.retries import Outcome, Result, RetryRule, polls
 from pykbroker.tools.client.topic_lookup import all_topics, topic_metadata, unknown_topic_error
 from wire.errors import ErrorCode
 from wire.messages.create_partitions import (
@@ -22,13 +30,12 @@ from wire.messages.create_topics import (
     CreatableTopicConfig,
     CreateTopicsRequest,
 )
-from wire.messages.delete_topics import DeleteTopicsRequest
+from wire.messages.delete_topics import DeletableTopicResult, DeleteTopicsRequest
 from wire.messages.metadata import MetadataRequest, MetadataRequestTopic
 
 if TYPE_CHECKING:
     from wire.messages.create_partitions import CreatePartitionsTopicResult
     from wire.messages.create_topics import CreatableTopicResult
-    from wire.messages.delete_topics import DeletableTopicResult
 
 
 DELETION_WARNINGS = {
@@ -69,7 +76,69 @@ def create_topic(
         ],
     )
     request = CreateTopicsRequest(topics=[topic], timeout_ms=REQUEST_TIMEOUT_MS, validate_only=dry_run)
-    return cluster.send_to_controller(request).topics[0]
+    is_new = dry_run or not topic_exists(cluster, name)
+
+    def is_own_work(result: CreatableTopicResult) -> bool:
+        if not is_new or result.error_code != ErrorCode.TOPIC_ALREADY_EXISTS:
+            return False
+        # A client may have created it automatically meanwhile, which gives it the broker's defaults.
+        count = partitions or len(brokers) or None
+        return reaches_size(cluster, name, count) and has_overrides(
+            cluster, name, [each for each, _ in settings]
+        )
+
+    return change_topic(cluster, name, request, attrgetter("topics"), is_own_work)
+
+
+def change_topic(
+    cluster: Cluster,
+    name: str,
+    request: Any,
+    results_of: Callable[[Any], Sequence[Any]],
+    is_own_work: Callable[[Result], bool],
+) -> Result:
+    """Send a request about one topic to the controller, and return its result.
+
+    `is_own_work` says whether an error is the consequence of an earlier attempt that has succeeded.
+    """
+    rule = RetryRule(effect_of(request), describe="topic {}".format)
+    outcome: Outcome[str, Result] = cluster.send_by_key(
+        [name],
+        lambda _, is_retry: {name: cluster.find_controller(is_retry)},
+        lambda node, _: {name: results_of(cluster.send_once(request, node))[0]},
+        rule,
+    )
+    result: Any = outcome.results[name]
+    if outcome.uncertain and result.error_code:
+        if rule.retriable_error(result):
+            raise with_uncertainty(broker_error(result.error_code, result.error_message, f"topic {name}"))
+        if is_own_work(result):
+            result.error_code = ErrorCode.NONE
+    return outcome.results[name]
+
+
+def partition_count(cluster: Cluster, name: str) -> int:
+    return len(topic_metadata(cluster, [name])[name].partitions)
+
+
+def reaches_size(cluster: Cluster, name: str, count: int | None) -> bool:
+    """Wait until the metadata shows at least `count` partitions, or any. Return whether it has exactly that many."""
+    for _ in polls():
+        actual = partition_count(cluster, name)
+        if actual >= (count or 1):
+            return count in (None, actual)
+    return False
+
+
+def has_overrides(cluster: Cluster, name: str, settings: Sequence[str]) -> bool:
+    """Return whether the topic is known to override these settings."""
+    if not settings:
+        return True
+    try:
+        configs = describe_configs(cluster, TOPIC, name)
+    except CommandError:  # The user may lack the permission.
+        return False
+    return {each.name for each in configs if each.is_override}.issuperset(settings)
 
 
 def add_partitions(
@@ -83,13 +152,53 @@ def add_partitions(
     assignments = None if brokers is None else [CreatePartitionsAssignment(broker_ids=ids) for ids in brokers]
     topic = CreatePartitionsTopic(name=name, count=count, assignments=assignments)
     request = CreatePartitionsRequest(topics=[topic], timeout_ms=REQUEST_TIMEOUT_MS, validate_only=dry_run)
-    return cluster.send_to_controller(request).results[0]
+    count_before = partition_count(cluster, name)
+
+    def is_own_work(result: CreatePartitionsTopicResult) -> bool:
+        has_grown = count_before < count and result.error_code == ErrorCode.INVALID_PARTITIONS
+        return has_grown and reaches_size(cluster, name, count)
+
+    return change_topic(cluster, name, request, attrgetter("results"), is_own_work)
 
 
 def delete_topics(cluster: Cluster, names: Sequence[str]) -> Sequence[DeletableTopicResult]:
     """Delete topics. Each result may have an error code."""
-    request = DeleteTopicsRequest(topic_names=list(names), timeout_ms=REQUEST_TIMEOUT_MS)
-    return cluster.send_to_controller(request).responses
+    ids_before = topic_ids(cluster, names)
+    deleted: set[str] = set()
+
+    def locate(pending: list[str], is_retry: bool) -> dict[str, int | None]:
+        if is_retry:
+            # A client may have created a deleted topic again, and the new one must stay.
+            ids = topic_ids(cluster, pending)
+            deleted.update(
+                name for name in pending if name in ids_before and ids.get(name) != ids_before[name]
+            )
+        controller = cluster.find_controller(is_retry=False)
+        return {name: controller for name in pending if name not in deleted}
+
+    def send(node: int | None, pending: list[str]) -> dict[str, DeletableTopicResult]:
+        request = DeleteTopicsRequest(topic_names=pending, timeout_ms=REQUEST_TIMEOUT_MS)
+        return {row.name or "": row for row in cluster.send_once(request, node).responses}
+
+    rule = RetryRule(Effect.IDEMPOTENT, describe="topic {}".format)
+    outcome = cluster.send_by_key(dict.fromkeys(names), locate, send, rule)
+    for name in outcome.uncertain - deleted:
+        result = outcome.results[name]
+        if rule.retriable_error(result):
+            raise with_uncertainty(broker_error(result.error_code, result.error_message, f"topic {name}"))
+        if result.error_code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION and name in ids_before:
+            deleted.add(name)
+    return [
+        DeletableTopicResult(name=name) if name in deleted else outcome.results[name]
+        for name in dict.fromkeys(names)
+    ]
+
+
+def topic_ids(cluster: Cluster, names: Sequence[str]) -> dict[str, bytes]:
+    """Return the IDs of those of the topics that exist."""
+    topics = topic_metadata(cluster, names)
+    unknown = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
+    return {name: bytes(topic.topic_id) for name, topic in topics.items() if topic.error_code != unknown}
 
 
 def auto_create(cluster: Cluster, name: str) -> bool:
@@ -100,7 +209,7 @@ def auto_create(cluster: Cluster, name: str) -> bool:
     if topic_exists(cluster, name):
         return True
     request = MetadataRequest(topics=[MetadataRequestTopic(name=name)], allow_auto_topic_creation=True)
-    for number, _ in enumerate(attempts()):
+    for number, _ in enumerate(polls()):
         code = cluster.metadata(request).topics[0].error_code
         if code != ErrorCode.UNKNOWN_TOPIC_OR_PARTITION or number == MAX_AUTO_CREATE_POLLS:
             break

@@ -6,10 +6,9 @@ from collections.abc import Iterator, Sequence
 from typing import Any
 
 from pykbroker.tools.client import TopicPartition
-from pykbroker.tools.client.cluster import TRANSACTION, Cluster, attempts
+from pykbroker.tools.client.cluster import TRANSACTION, Cluster
 from pykbroker.tools.client.errors import require_success
 from pykbroker.tools.client.topic_lookup import group_by_topic
-from wire.errors import ErrorCode
 from wire.messages.describe_producers import (
     DescribeProducersRequest,
     ProducerState,
@@ -33,15 +32,14 @@ def all_transactions(
     cluster: Cluster, min_version: int = 0, **filters: Any
 ) -> Iterator[tuple[int, ListedTransaction]]:
     """Yield each transaction with its coordinator. `filters` are request fields, which need at least `min_version`."""
-    for node in cluster.nodes():
-        response = cluster.send(ListTransactionsRequest(**filters), node, versions=(min_version, 2))
+    for node, response in cluster.send_to_all(ListTransactionsRequest(**filters), (min_version, 2)).items():
         require_success(response, f"cannot list the transactions of broker {node}")
         yield from ((node, each) for each in response.transaction_states)
 
 
 def get_transaction(cluster: Cluster, name: str) -> TransactionState:
     request = DescribeTransactionsRequest(transactional_ids=[name])
-    (state,) = cluster.send(request, cluster.coordinator(name, TRANSACTION)).transaction_states
+    (state,) = cluster.send_to_coordinator(name, request, key_type=TRANSACTION).transaction_states
     require_success(state, f"transaction {name}")
     return state
 
@@ -49,11 +47,7 @@ def get_transaction(cluster: Cluster, name: str) -> TransactionState:
 def force_terminate(cluster: Cluster, name: str, timeout_ms: int = 60_000) -> None:
     """Abort a transaction by fencing its producer with InitProducerId, which also sets the transaction timeout."""
     request = InitProducerIdRequest(transactional_id=name, transaction_timeout_ms=timeout_ms)
-    for _ in attempts():
-        response = cluster.send(request, cluster.coordinator(name, TRANSACTION))
-        # That error means that the markers are still being written.
-        if response.error_code != ErrorCode.CONCURRENT_TRANSACTIONS:
-            break
+    response = cluster.send_to_coordinator(name, request, key_type=TRANSACTION)
     require_success(response, f"transaction {name}", "WRITE")
 
 

@@ -11,6 +11,7 @@ from pykbroker.server.peers.client_ids import OBSERVER_CLIENT_ID
 from pykbroker.tools.client.cluster import Cluster, ConnectedBroker, bootstrap_addresses
 from pykbroker.tools.client.connection import ConnectionOptions
 from pykbroker.tools.client.errors import BrokerUnavailable
+from pykbroker.tools.client.retries import SETTLE_TIMEOUT_MS, RetryPolicy
 from pykbroker.tools.client.settings import ClientSettings, read_client_settings
 from pykbroker.tools.console.broker_monitor import Address, BrokerMonitor, Reachability
 from pykbroker.tools.console.lag_history import LagHistory
@@ -20,6 +21,11 @@ T = TypeVar("T")
 
 MAX_IDLE_CLIENTS = 8
 CONNECTION_OPTIONS = ConnectionOptions(OBSERVER_CLIENT_ID, max_response_bytes=32 * 1024 * 1024)
+CHANGE_POLICY = RetryPolicy(SETTLE_TIMEOUT_MS, reconnect_ms=SETTLE_TIMEOUT_MS, transfer_ms=SETTLE_TIMEOUT_MS)
+READ_POLICY = CHANGE_POLICY._replace(
+    reconnect_ms=0
+)  # `ClientPool.read` continues without the broker instead.
+PING_POLICY = RetryPolicy(timeout_ms=0, reconnect_ms=0, transfer_ms=0)
 
 
 class BrokerUnresponsive(BrokerUnavailable):
@@ -30,7 +36,7 @@ class MonitoredCluster(Cluster):
     """A client that sends nothing to the brokers that the monitor has found unresponsive."""
 
     def __init__(self, servers: str, settings: ClientSettings, monitor: BrokerMonitor) -> None:
-        super().__init__(servers, settings, CONNECTION_OPTIONS)
+        super().__init__(servers, settings, CONNECTION_OPTIONS, policy=READ_POLICY)
         self._monitor = monitor
         self._unresponsive: frozenset[Address] = frozenset()
         self._is_read_only = False
@@ -40,6 +46,7 @@ class MonitoredCluster(Cluster):
         self._bootstrap = reachability.responsive[0]
         self._unresponsive = reachability.unresponsive
         self._is_read_only = is_read_only
+        self.retrier.policy = READ_POLICY if is_read_only else CHANGE_POLICY
 
     def skips(self, node: int) -> bool:
         return self._is_read_only and self._addresses.get(node) in self._unresponsive
@@ -49,12 +56,12 @@ class MonitoredCluster(Cluster):
         self._monitor.set_brokers((broker.host, broker.port) for broker in response.brokers)
         return response
 
-    def _broker(self, address: Address) -> ConnectedBroker:
+    def _broker(self, address: Address, is_advertised: bool = True) -> ConnectedBroker:
         if address in self._unresponsive:
             raise BrokerUnresponsive(
                 f"this needs the broker at {format_address(address)}, which does not respond"
             )
-        return super()._broker(address)
+        return super()._broker(address, is_advertised)
 
 
 class ClientPool:
@@ -73,7 +80,9 @@ class ClientPool:
         self._settings = command_config
         self._monitor = BrokerMonitor(
             bootstrap_addresses(bootstrap_server, command_config),
-            lambda address: Cluster.bootstrap(address, self._settings, CONNECTION_OPTIONS),
+            lambda address: Cluster.bootstrap(
+                address, self._settings, CONNECTION_OPTIONS, policy=PING_POLICY
+            ),
         )
         self._idle: list[MonitoredCluster] = []
         self._is_closed = False
@@ -87,7 +96,7 @@ class ClientPool:
             return self._run(self._new_client(), self._monitor.check(), operation, is_read_only=True)
 
     def run_once(self, operation: Callable[[Cluster], T]) -> T:
-        """Run an operation with a new client, and never retry it."""
+        """Run an operation with a new client. Its requests may be repeated, but the operation is not."""
         return self._run(self._new_client(), self._monitor.check(), operation, is_read_only=False)
 
     def _idle_client(self) -> MonitoredCluster:

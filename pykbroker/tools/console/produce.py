@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 
 from pykbroker.base.machine.clock import SystemClock
 from pykbroker.base.web.web_server import HttpError
-from pykbroker.tools.client.cluster import RETRY_TIMEOUT_MS, Cluster
+from pykbroker.tools.client.cluster import Cluster
 from pykbroker.tools.client.partitioner import partition_for_key
 from pykbroker.tools.client.record_writer import RecordWriter
 from pykbroker.tools.client.topic_lookup import require_topics, select_partitions
@@ -62,7 +62,9 @@ def plan_record(cluster: Cluster, params: Params) -> Change:
 
     def apply(cluster: Cluster) -> None:
         record = Record(0, SystemClock().now_ms(), key, value, headers)
-        RecordWriter(cluster, name, delivery_timeout_ms=RETRY_TIMEOUT_MS).write_records(partition, [record])
+        RecordWriter(cluster, name, delivery_timeout_ms=cluster.retrier.policy.transfer_ms).write_records(
+            partition, [record]
+        )
 
     preview = record_document(built) | {
         "topic": name,

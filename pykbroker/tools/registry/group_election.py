@@ -141,7 +141,7 @@ class GroupElection:
             return "" if code == ErrorCode.UNKNOWN_MEMBER_ID else member_id
         membership = Membership(node, joined.member_id, joined.generation_id)
         assignments = self._assign(joined) if joined.leader == joined.member_id else []
-        synced = cluster.send(
+        synced = cluster.send_once(
             SyncGroupRequest(
                 group_id=self._group_id,
                 generation_id=membership.generation,
@@ -168,7 +168,7 @@ class GroupElection:
             protocol_type=PROTOCOL_TYPE,
             protocols=[JoinGroupRequestProtocol(name=PROTOCOL_NAME, metadata=metadata)],
         )
-        return cluster.send(request, node)
+        return cluster.send_once(request, node)
 
     def _assign(self, joined: JoinGroupResponse) -> list[SyncGroupRequestAssignment]:
         """Compute the assignments, as the group leader."""
@@ -205,14 +205,14 @@ class GroupElection:
             self._sleep(HEARTBEAT_INTERVAL_S)
             if self._is_stopped:
                 member = MemberIdentity(member_id=membership.member_id)
-                cluster.send(
+                cluster.send_once(
                     LeaveGroupRequest(
                         group_id=self._group_id, member_id=membership.member_id, members=[member]
                     ),
                     membership.node,
                 )
                 return ""
-            code = cluster.send(request, membership.node).error_code
+            code = cluster.send_once(request, membership.node).error_code
             if code == ErrorCode.REBALANCE_IN_PROGRESS:
                 return membership.member_id
             if code:

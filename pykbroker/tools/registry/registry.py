@@ -22,6 +22,12 @@ from pykbroker.errors import ExitCode, StartError
 from pykbroker.server.net.binding import explain_bind_error
 from pykbroker.tools.client.cluster import Cluster
 from pykbroker.tools.client.connection import Connect, ConnectionOptions
+from pykbroker.tools.client.retries import (
+    BRIEF_TIMEOUT_MS,
+    SETTLE_TIMEOUT_MS,
+    TRANSFER_TIMEOUT_MS,
+    RetryPolicy,
+)
 from pykbroker.tools.client.settings import ClientSettings
 from pykbroker.tools.registry.components import Components
 from pykbroker.tools.registry.election import DEFAULT_GROUP_ID, Election, Identity, SoleInstance
@@ -38,6 +44,9 @@ if TYPE_CHECKING:
     from ssl import SSLContext
 
     from pykbroker.base.web.web_server import ServerTls
+
+RETRY_POLICY = RetryPolicy(SETTLE_TIMEOUT_MS, reconnect_ms=BRIEF_TIMEOUT_MS, transfer_ms=TRANSFER_TIMEOUT_MS)
+"""The registry's threads connect again themselves, and report an outage meanwhile."""
 
 
 class ClusterAccess(NamedTuple):
@@ -63,6 +72,7 @@ class ClusterAccess(NamedTuple):
             self.client,
             connection_options,
             self.connector(connection_options) if self.connector else None,
+            RETRY_POLICY,
         )
 
 

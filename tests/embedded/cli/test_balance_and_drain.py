@@ -281,7 +281,7 @@ def test_move_fails_if_its_topic_is_deleted(operator, cluster, monkeypatch):
 @pytest.mark.parametrize("command", ["move orders --brokers 0,1", "balance"])
 def test_leader_that_cannot_be_elected_fails_the_command_at_its_end(operator, cluster, monkeypatch, command):
     operator.create({"orders": [[0, 1]] * 6})
-    monkeypatch.setattr(election, "RESTART_TIMEOUT_MS", 200)
+    monkeypatch.setattr(election, "RETRY_TIMEOUT_MS", 200)
     monkeypatch.setattr(election.reassignment_requests, "elect_preferred_leaders", lambda *_: None)
     result = operator.run(f"reassign {command} --execute {GENEROUS_THROTTLE}", code=1)
     assert "could not be elected" in result.err.splitlines()[-1]
@@ -291,7 +291,7 @@ def test_leader_that_cannot_be_elected_fails_the_command_at_its_end(operator, cl
 
 def test_broker_that_keeps_its_throttle_rate_fails_the_command(operator, cluster, monkeypatch):
     operator.create({"orders": [[2, 0]]})
-    monkeypatch.setattr("pykbroker.cli.reassigning.throttle.RESTART_TIMEOUT_MS", 200)
+    monkeypatch.setattr("pykbroker.cli.reassigning.throttle.RETRY_TIMEOUT_MS", 200)
     kills = []
 
     def kill_the_drained_broker():

@@ -20,7 +20,7 @@ from confluent_kafka import Consumer, KafkaError, Message, Producer
 
 from pykbroker import testing
 from pykbroker.testing import Broker
-from pykbroker.tools.client.cluster import Cluster, RetryingCluster
+from pykbroker.tools.client.cluster import Cluster
 from pykbroker.tools.client.librdkafka import CONSUMER_PROTOCOL_SINCE, is_at_least
 from pykbroker.tools.client.record_receiver import (
     ConsumedRecord,
@@ -51,7 +51,7 @@ def values(source: RecordSource, count: int) -> list[bytes]:
 def member(broker: Broker, where: str, client: ClientSettings = FAST_REFRESH) -> Iterator[GroupReceiver]:
     """Join the group `readers` as `kafka-console-consumer --group` does."""
     with (
-        RetryingCluster.bootstrap(broker.bootstrap_servers, client) as cluster,
+        Cluster.bootstrap(broker.bootstrap_servers, client, waits_for_start=True) as cluster,
         closing(
             GroupReceiver(cluster, TopicSubscription("orders"), "readers", {"auto.offset.reset": where})
         ) as source,
@@ -305,15 +305,13 @@ def test_one_partition_is_read_while_the_leader_of_another_is_unreachable(
     with testing.Cluster(2) as cluster:
         cluster.create_topic("orders", partitions=2, replication_factor=1)
         cluster.produce("orders", "a", partition=0)
-        other, send = cluster.leader("orders", 1).leader_id("orders", 1), Cluster.send
+        other, send = cluster.leader("orders", 1).leader_id("orders", 1), Cluster.send_once
 
-        def send_unless_down(
-            self: Cluster, request: Any, node: int | None = None, versions: Any = None
-        ) -> Any:
+        def send_unless_down(self: Cluster, request: Any, node: int | None = None, *options: Any) -> Any:
             assert node != other
-            return send(self, request, node, versions)
+            return send(self, request, node, *options)
 
-        monkeypatch.setattr(Cluster, "send", send_unless_down)
+        monkeypatch.setattr(Cluster, "send_once", send_unless_down)
         where = "--bootstrap-server", cluster.bootstrap_servers
         assert run_plain("consume", "orders", "--partition", "0", "--stop-at-end", *where).out == "a\n"
 

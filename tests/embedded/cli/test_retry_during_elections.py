@@ -10,6 +10,8 @@ import pytest
 
 from pykbroker.testing import Broker
 from pykbroker.tools.client import record_sender
+from pykbroker.tools.client.cluster import Cluster
+from pykbroker.tools.client.settings import ClientSettings
 from pykbroker.tools.client.topic_lookup import LATEST, list_offsets
 from tests.support.cli.fixtures import Run
 from wire.errors import ErrorCode
@@ -60,9 +62,9 @@ def test_list_offsets_repeats_only_the_moved_partition_at_its_new_leader() -> No
         return SimpleNamespace(topics=[SimpleNamespace(name="orders", partitions=[row])])
 
     nodes: list[int] = []
-    cluster: Any = SimpleNamespace(
-        send=send, skips=lambda _: False, metadata=lambda _: SimpleNamespace(topics=[orders(1, 3)])
-    )
+    cluster: Any = Cluster("unused:9092", ClientSettings({}))
+    cluster.send_once = send
+    cluster.metadata = lambda _: SimpleNamespace(topics=[orders(1, 3)])
     assert list_offsets(cluster, [orders(1, 2)], LATEST) == {("orders", 0): 10, ("orders", 1): 30}
     assert nodes == [1, 2, 3]
 

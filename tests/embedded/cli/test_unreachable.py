@@ -11,7 +11,8 @@ from pykbroker.api.handlers import metadata
 from pykbroker.errors import ApiError
 from pykbroker.testing import Broker
 from pykbroker.testing import Cluster as Brokers
-from pykbroker.tools.client.cluster import Cluster, attempts
+from pykbroker.tools.client import retries
+from pykbroker.tools.client.cluster import Cluster
 from pykbroker.tools.client.record_reader import RecordReader
 from tests.support.cli.fixtures import Run
 from tests.support.waiting import eventually
@@ -19,8 +20,7 @@ from wire.errors import ErrorCode
 from wire.messages.metadata import MetadataRequest
 
 
-def test_unreachable_advertised_address_is_explained(run_plain: Run, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(attempts, "__defaults__", (300,))  # the retry timeout in ms
+def test_unreachable_advertised_address_is_explained(run_plain: Run) -> None:
     with socket.socket() as unused:
         unused.bind(("127.0.0.1", 0))
         wrong = f"127.0.0.1:{unused.getsockname()[1]}"
@@ -29,6 +29,7 @@ def test_unreachable_advertised_address_is_explained(run_plain: Run, monkeypatch
     expected = f"{broker.bootstrap_servers} responds, but broker 0 is advertised at {wrong}, which cannot be reached: "
     assert expected in done.err
     assert done.err.endswith("; that broker is down, or its advertised.listeners is wrong\n")
+    assert "Retrying" not in done.err
 
 
 def fail_metadata_requests(monkeypatch: pytest.MonkeyPatch, times: int) -> None:
@@ -66,7 +67,7 @@ def test_failed_metadata_request_is_retried(run_plain: Run, monkeypatch: pytest.
 def test_failed_metadata_request_is_not_an_empty_cluster(
     run_plain: Run, monkeypatch: pytest.MonkeyPatch, command: str
 ) -> None:
-    monkeypatch.setattr(attempts, "__defaults__", (300,))  # the retry timeout in ms
+    monkeypatch.setattr(retries, "RETRY_TIMEOUT_MS", 300)
     with Broker() as broker:
         broker.create_topic("orders")
         fail_metadata_requests(monkeypatch, times=1000)

@@ -85,6 +85,7 @@ def test_watched_lag_is_printed_when_it_changes(
 ) -> None:
     """The command keeps polling while the broker is unreachable."""
     create_lagging_group(run, broker)
+    monkeypatch.setattr("pykbroker.tools.client.retries.RETRY_TIMEOUT_MS", 0)
     away = broker.faults.on(api="DescribeGroups")
     actions: Iterator[Callable[[], object]] = iter(
         [

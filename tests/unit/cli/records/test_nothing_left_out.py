@@ -14,7 +14,7 @@ from pykbroker.cli.records import consume
 from pykbroker.log.log import Log
 from pykbroker.server.partitions.partition import Partition
 from pykbroker.testing.simulated.disk import failure
-from pykbroker.tools.client import read_ends, topic_lookup
+from pykbroker.tools.client import read_ends, retries
 from pykbroker.tools.client.cluster import Cluster
 from pykbroker.tools.client.record_files.segment_files import read_segments
 from pykbroker.tools.client.record_reader import RecordReader
@@ -187,7 +187,7 @@ def new_leader(broker, monkeypatch):
     monkeypatch.setattr(
         Partition, "knows_committed_end", property(lambda each: (each.topic, each.index) != ("orders", 0))
     )
-    monkeypatch.setattr(topic_lookup, "attempts", lambda: range(2))
+    monkeypatch.setattr(retries, "RETRY_TIMEOUT_MS", 0)
 
 
 @pytest.mark.slower(keep=2)
@@ -231,7 +231,7 @@ def failed_flush(broker, monkeypatch):
     broker.produce("orders", "a", "b")
     # As by default on a real disk, acks=1 does not wait for the flush.
     monkeypatch.setattr(Partition, "may_acknowledge", lambda _partition, _offset: True)
-    monkeypatch.setattr(topic_lookup, "attempts", lambda: range(2))
+    monkeypatch.setattr(retries, "RETRY_TIMEOUT_MS", 0)
 
     segment = broker._server.replicas.partition("orders", 0).log.segments.active.handle.open()
     real_fsync = type(segment).fsync
