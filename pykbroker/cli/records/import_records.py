@@ -5,7 +5,7 @@ The file may come from `pykbroker export` or from other tools.
 
 from __future__ import annotations
 
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Mapping
 
 from pykbroker.base.installation.collector import rare_collections
@@ -16,8 +16,10 @@ from pykbroker.cli.common.options import argument, flag, option
 from pykbroker.cli.common.progress import Progress
 from pykbroker.cli.common.tables import print_rows
 from pykbroker.cli.records.produce import CODECS
+from pykbroker.errors import StartError
 from pykbroker.tools.client.errors import CommandError, print_notice
 from pykbroker.tools.client.partial_import import read_tails, require_prefix, skip_imported
+from pykbroker.tools.client.record_chunks import RecordChunk
 from pykbroker.tools.client.record_files.atomic_files import is_stream
 from pykbroker.tools.client.record_files.byte_encodings import ENCODINGS
 from pykbroker.tools.client.record_files.csv_escapes import ESCAPES
@@ -151,47 +153,90 @@ def check_file(chunks: Iterable[AssignedChunk]) -> None:
             pass
 
 
+class OffsetTracker:
+    """Compares the offsets at which the records are stored with those in the file.
+
+    A record's *shift* is its offset minus the number of records that this run has written to its partition before it.
+
+    Args:
+        imported: The number of the file's records in each partition, or None when appending.
+    """
+
+    def __init__(self, imported: Mapping[int, int] | None) -> None:
+        self._imported = imported
+        self._queued = Counter[int]()
+        self._stored = Counter[int]()
+        self._file_shifts: dict[int, int] = {}
+        self._stored_shifts: dict[int, set[int]] = defaultdict(set)
+        self._has_gaps = False
+
+    def on_queued(self, partition: int, chunk: RecordChunk) -> None:
+        if chunk.offset != -1:
+            shift = chunk.offset - self._queued[partition]
+            self._has_gaps |= self._file_shifts.setdefault(partition, shift) != shift
+        self._queued[partition] += chunk.count
+
+    def on_stored(self, partition: int, offset: int, count: int) -> None:
+        self._stored_shifts[partition].add(offset - self._stored[partition])
+        self._stored[partition] += count
+
+    @property
+    def has_new_offsets(self) -> bool:
+        is_shifted = any(
+            self._stored_shifts[number] != {shift} for number, shift in self._file_shifts.items()
+        )
+        return self._has_gaps or is_shifted
+
+    def resume_hint(self) -> str:
+        if self._imported is None:
+            return ""
+        # If another producer has written too, the offsets no longer show how far the import got.
+        if any(shifts != {self._imported.get(number, 0)} for number, shifts in self._stored_shifts.items()):
+            return "; --resume will not work, because the topic has other records too"
+        return "; run the same command with --resume to write the rest"
+
+
+def flush_before_error(chunks: Iterable[AssignedChunk], writer: RecordWriter) -> Iterator[AssignedChunk]:
+    """Yield the chunks. If the file has a malformed record, write those before it first."""
+    try:
+        yield from chunks
+    except (StartError, OSError):
+        writer.flush()
+        raise
+
+
 def write_chunks(
     writer: RecordWriter, chunks: Iterable[AssignedChunk], topic: str, imported: Mapping[int, int] | None
 ) -> None:
-    """Write the chunks, and report what differs from the file.
-
-    `imported` is the number of the file's records in each partition, or None when appending.
-    """
+    """Write the chunks, and report what differs from the file. `imported` is as for OffsetTracker."""
     aborted = 0
-    has_new_offsets = False
     had_append_time = False
-    can_resume = imported is not None
-    ends = Counter(imported)
+    offsets = OffsetTracker(imported)
+    writer.on_stored = offsets.on_stored
     try:
         with Progress() as progress:
-            for number, chunk in chunks:
+            for number, chunk in flush_before_error(chunks, writer):
                 if chunk.is_aborted:
                     aborted += chunk.count
                     continue
-                offset = writer.write_chunk(number, chunk)
-                # If another producer has written too, the offsets no longer show how far the import got.
-                can_resume &= offset == ends[number]
-                ends[number] = offset + chunk.count
-                has_new_offsets |= chunk.offset not in (-1, offset)
+                offsets.on_queued(number, chunk)
+                writer.write_chunk(number, chunk)
                 had_append_time |= chunk.is_append_time
                 progress.update(f"{writer.written:,} records")
-    except BaseException:
-        if writer.written:
-            rest = "; run the same command with --resume to write the rest"
-            if not can_resume:
-                rest = (
-                    ""
-                    if imported is None
-                    else "; --resume will not work, because the topic has other records too"
-                )
+            writer.flush()
+    except BaseException as error:
+        may_have_more = writer.is_waiting
+        if isinstance(error, CommandError):
+            may_have_more = error.may_have_been_applied
+        if writer.written or may_have_more:
+            more = ", and possibly more" if may_have_more else ""
             sent = pluralize(writer.written, "record")
-            print_notice(f"The import is incomplete: {sent} written to {topic}{rest}.")
+            print_notice(f"The import is incomplete: {sent} written to {topic}{more}{offsets.resume_hint()}.")
         raise
     print_notice(f"{pluralize(writer.written, 'record')} written to {topic}")
     if aborted:
         print_notice(f"{pluralize(aborted, 'record')} of aborted or open transactions skipped")
-    if has_new_offsets:
+    if offsets.has_new_offsets:
         print_notice(
             "The records have new offsets, so committed offsets from the original topic do not apply."
         )

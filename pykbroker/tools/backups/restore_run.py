@@ -6,7 +6,7 @@ done. Quotas and ACLs come last, because they could throttle the restore or lock
 
 from __future__ import annotations
 
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Callable, Mapping, Sequence
 
 from pykbroker.base.text.words import join_first
@@ -168,30 +168,35 @@ class RestoreRun:
         raise CommandError(f"topic {name} still has a partition without a leader")
 
     def _load(self, plan: TopicPlan, show_progress: Callable[[str], None]) -> None:
-        writer = RecordWriter(self._cluster, plan.name)
         total_count = sum(plan.counts.values())
         done_count = sum(plan.restored.values())
         # Followers and the log cleaner still read the batches when the topic has its own limits.
         limits = [int(plan.values.get(name, BATCH_BYTES)) for name in ("max.message.bytes", "segment.bytes")]
         max_bytes = min(BATCH_BYTES, *limits) - HEADER_SIZE
 
+        ends = Counter(plan.restored)
+
+        def check_stored(number: int, offset: int, count: int) -> None:
+            if offset != ends[number]:
+                raise CommandError(
+                    f"another producer writes to {plan.name}, so its groups' offsets would be wrong; stop that"
+                    " producer, delete the topic, and restore again"
+                )
+            if writer.has_replaced_timestamps:
+                raise CommandError(
+                    f"the broker has replaced timestamps in {plan.name}; delete the topic, and restore again"
+                )
+            ends[number] += count
+
+        writer = RecordWriter(self._cluster, plan.name, on_stored=check_stored, max_batch_bytes=max_bytes)
         for number in range(plan.partition_count):
-            end_offset = plan.restored.get(number, 0)
             saved = ((number, chunk) for chunk in plan.records.chunks(number))
-            missing = (chunk for _, chunk in skip_imported(saved, {number: end_offset}))
+            missing = (chunk for _, chunk in skip_imported(saved, plan.restored))
             for chunk in merge_small(missing, max_bytes):
-                if writer.write_chunk(number, chunk) != end_offset:
-                    raise CommandError(
-                        f"another producer writes to {plan.name}, so its groups' offsets would be wrong; stop that"
-                        " producer, delete the topic, and restore again"
-                    )
-                if writer.has_replaced_timestamps:
-                    raise CommandError(
-                        f"the broker has replaced timestamps in {plan.name}; delete the topic, and restore again"
-                    )
-                end_offset += chunk.count
+                writer.write_chunk(number, chunk)
                 done_count += chunk.count
                 show_progress(f"{plan.name}: {done_count:,} records, {done_count * 100 // total_count} %")
+        writer.flush()
 
     def _write_schemas(self, plan: TopicPlan) -> None:
         if not topic_exists(self._cluster, plan.name):

@@ -1,19 +1,20 @@
 """A blocking Kafka client for the commands, the web console and `tap`. Kafka counterpart: AdminClient.
 
-connection       one connection to a broker: TLS, SASL, and one request at a time
+connection       one connection to a broker: TLS, SASL and timeouts
 cluster          request routing to any broker, a leader, the controller or a coordinator
+retries          the rule by which every request is repeated; `request_effects` says which may be
 settings         client settings; `setting_names` maps the names that other clients use
 *_requests       requests about topics, groups, configs, quotas, ACLs and transactions
 credentials      SCRAM credentials
 topic_lookup     topic metadata and log offsets
 group_*          group members, committed offsets and lag
 offset_*         parsing of options such as `--from`, and offset resets
-record_reader    reads stored batches byte for byte; `record_writer` writes them
+record_reader    reads stored batches byte for byte; `record_writer` writes them, with `batch_builder`
 read_ends        how far a command must read to deliver everything
 retention*       which records a topic's retention, or a change of it, would delete
 partial_import   how far an interrupted import got
 librdkafka       shared code of `record_sender`, `record_receiver` and `share_receiver`, which use that library
-failure          errors that state the cause and the fix
+errors           errors that state the cause and the fix
 
 Any function may raise a StartError, such as `CommandError`, whose message ends the command. Docstrings
 mention only other errors.

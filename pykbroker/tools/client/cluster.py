@@ -17,7 +17,7 @@ A wrong setting must fail at once, although it looks much like a broker that res
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, NamedTuple, NoReturn
 
@@ -133,6 +133,7 @@ class Cluster:
         self._seeds = bootstrap_addresses(servers, client)
         self._bootstrap = self._seeds[0]  # where requests for any broker go
         self._brokers: dict[Address, ConnectedBroker] = {}
+        self._busy: list[ConnectedBroker] = []  # the connections of `send_pipelined`
         self._addresses: dict[int, Address] = {}
         self._former_nodes: set[int] = set()
         self._failed: list[Address] = []  # those whose last use has failed, with the latest failure last
@@ -308,13 +309,54 @@ class Cluster:
             BaseException
         ) as error:  # After a signal, too, the response is still pending on this connection.
             self._brokers.pop(address).connection.close()
-            self.raise_request_failure(error, address)
+            self._raise_request_failure(error, address)
+        self._on_response(address, request, response)
+        return response
+
+    def send_pipelined(self, requests: Sequence[TypedRequest[Response]], node: int) -> Iterator[Response]:
+        """Send requests once, without waiting. The result yields their responses, and raises any BrokerUnavailable.
+
+        Meanwhile, other requests to the broker use another connection.
+        """
+
+        def exchange() -> Iterator[Any]:
+            address = self.address(node)
+            broker = self._broker(address)
+            version = require_version(requests[0], broker, address, None)
+            self._busy.append(self._brokers.pop(address))
+            try:
+                for request in requests:
+                    broker.connection.write(version, request)
+                yield None
+                for request in requests:
+                    response = broker.connection.read(version, request)
+                    self._on_response(address, request, response)
+                    yield response
+            except BaseException as error:
+                broker.connection.close()
+                self._raise_request_failure(error, address)
+            finally:
+                self._busy.remove(broker)
+            if self._brokers.setdefault(address, broker) is not broker:
+                broker.connection.close()
+
+        def fail(error: BrokerUnavailable) -> Iterator[Response]:
+            yield from ()
+            raise error
+
+        responses = exchange()
+        try:
+            next(responses)
+        except BrokerUnavailable as error:
+            return fail(error)
+        return responses
+
+    def _on_response(self, address: Address, request: object, response: object) -> None:
         if api_name(request) != "ApiVersions":
             self._responsive.add(address)
         self.retrier.on_response(response)
-        return response
 
-    def raise_request_failure(self, error: BaseException, address: Address) -> NoReturn:
+    def _raise_request_failure(self, error: BaseException, address: Address) -> NoReturn:
         """Convert the exception of a request on an open connection."""
         if isinstance(error, OSError | FrameError):
             if self._responsive:
@@ -451,11 +493,11 @@ class Cluster:
             self._brokers.pop(address).connection.close()
             broker = None
         if broker is None:
-            broker = self._brokers[address] = self.open_broker(address, is_advertised)
+            broker = self._brokers[address] = self._open_broker(address, is_advertised)
         return broker
 
-    def open_broker(self, address: Address, is_advertised: bool = True) -> ConnectedBroker:
-        """Open a connection that the caller owns, or raise BrokerUnavailable. `is_advertised` selects the message."""
+    def _open_broker(self, address: Address, is_advertised: bool = True) -> ConnectedBroker:
+        """Open a connection, or raise BrokerUnavailable. `is_advertised` selects the message."""
         connection = None
         try:
             connection = self._connect(*address)
@@ -503,19 +545,19 @@ class Cluster:
 
     def _accepts_connection(self, address: Address) -> bool:
         try:
-            self.open_broker(address, is_advertised=False).connection.close()
+            self._open_broker(address, is_advertised=False).connection.close()
         except BrokerUnavailable:
             return False
         return True
 
     def close(self) -> None:
-        for broker in self._brokers.values():
+        for broker in [*self._brokers.values(), *self._busy]:
             broker.connection.close()
 
     def abort(self) -> None:
         """Make pending requests fail. Another thread may call this."""
         self.retrier.abort()
-        for broker in [*self._brokers.values()]:
+        for broker in [*self._brokers.values(), *self._busy]:
             broker.connection.abort()
 
     def __enter__(self) -> Cluster:

@@ -1,43 +1,92 @@
-"""A producer that writes batches byte for byte, for `import` and `replay`.
+"""A producer that writes batches byte for byte, for `import`, `restore` and the console.
 
-librdkafka replaces a timestamp of 0 with the current time, and rejects header names that are not UTF-8. A broker that stops
-or loses leadership may have appended a batch without acknowledging it, so batches are idempotent and safe to retry.
+librdkafka replaces a timestamp of 0 with the current time, and rejects header names that are not UTF-8.
+
+    writer = RecordWriter(cluster, "orders", on_stored=check_offset)
+    writer.write_chunk(0, chunk)    # small ones are merged, and one that is too large is split
+    writer.write_batch(1, batch)    # sent as it is
+    writer.flush()                  # Only now is everything stored. Any of the three can raise an earlier batch's error.
+
+A broker flushes its disk before it acknowledges, so waiting for each batch would cost a flush each. The writer queues
+BUFFER_BYTES, and sends them in *rounds*. In a round, each leader gets up to five requests without a wait in between, and
+each request has the next batch of every partition. The last round stays in flight while the caller prepares more.
+
+1. Batches have sequence numbers, so a broker stores a repeated one only once, and rejects those after a failed one. It
+   remembers five batches per partition, which is the limit of a round.
+2. A broker accepts any sequence number from a producer that it does not know. So a partition's first batch is sent alone.
+3. If the user may not get a producer ID, every batch is sent alone, and is not repeated if it may have been stored.
+4. If the writer gives up after an attempt with an unknown outcome, its error says so.
 """
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from contextlib import suppress
+from collections import defaultdict, deque
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from itertools import islice
+from typing import Any, NamedTuple
 
-from pykbroker.tools.client.cluster import Cluster, attempts
-from pykbroker.tools.client.errors import (
-    AdvertisedAddressUnreachable,
-    BrokerUnavailable,
-    CommandError,
-    broker_error,
-    error_of,
+from pykbroker.tools.client import TopicPartition
+from pykbroker.tools.client.batch_builder import BatchBuilder, OutgoingBatch
+from pykbroker.tools.client.cluster import Cluster
+from pykbroker.tools.client.errors import BrokerUnavailable, CommandError, broker_error, require_success
+from pykbroker.tools.client.record_chunks import RecordChunk
+from pykbroker.tools.client.request_effects import Effect, with_uncertainty
+from pykbroker.tools.client.retries import LEADER_ERRORS, RetryRule
+from pykbroker.tools.client.topic_lookup import (
+    Leaderless,
+    current_leaders,
+    leader_rule,
+    leaders_of,
+    require_topics,
 )
-from pykbroker.tools.client.record_chunks import RecordChunk, estimated_size
-from pykbroker.tools.client.topic_lookup import require_topics
 from wire.errors import ErrorCode
-from wire.messages.init_producer_id import InitProducerIdRequest, InitProducerIdResponse
-from wire.messages.produce import PartitionProduceData, ProduceRequest, TopicProduceData
+from wire.messages.init_producer_id import InitProducerIdRequest
+from wire.messages.produce import PartitionProduceData, ProduceRequest, ProduceResponse, TopicProduceData
 from wire.records.batch import HEADER_SIZE, Codec, advance_sequence, pack_header, read_header
-from wire.records.record import Record, build_batch
+from wire.records.record import Record
 
-DELIVERY_TIMEOUT_MS = 300_000  # for unavailable brokers; the same as librdkafka's default
 REQUEST_TIMEOUT_MS = 20_000  # shorter than the connection's response timeout
 ACKS_ALL = -1
-NO_LEADER = ErrorCode.NOT_LEADER_OR_FOLLOWER, ErrorCode.LEADER_NOT_AVAILABLE
 BATCH_BYTES = 512 * 1024
+BUFFER_BYTES = 8 * 1024 * 1024
+MAX_IN_FLIGHT = 5
+TOO_LARGE = ErrorCode.MESSAGE_TOO_LARGE, ErrorCode.RECORD_LIST_TOO_LARGE
+MAY_BE_STORED = "what was sent last may have been stored"
+
+OnStored = Callable[[int, int, int], None]
+"""Receives the partition, the base offset and the number of offsets of each acknowledged batch, in order."""
 
 
-class BatchTooLarge(CommandError):
-    """A batch exceeds the topic's max.message.bytes."""
+class Producer(NamedTuple):
+    id: int
+    epoch: int
+
+
+@dataclass
+class PartitionQueue:
+    """The unacknowledged batches of a partition. `sequence` is that of the first."""
+
+    builder: BatchBuilder
+    batches: deque[OutgoingBatch] = field(default_factory=deque)
+    sequence: int = 0
+    is_known_to_broker: bool = False
+
+
+class Flight(NamedTuple):
+    """The requests of a round to one leader. `counts` has the number of batches of each partition."""
+
+    counts: Mapping[TopicPartition, int]
+    responses: Iterator[ProduceResponse]
 
 
 class RecordWriter:
-    """Writes batches to one topic.
+    """Writes batches to one topic, in the order of the calls within each partition.
+
+    Args:
+        codec: For the batches that the writer builds.
+        tags: The tagged fields of each Produce request.
+        max_batch_bytes: The size up to which records and small batches are merged, if not BATCH_BYTES.
 
     Attributes:
         written: The number of acknowledged records.
@@ -49,130 +98,213 @@ class RecordWriter:
         cluster: Cluster,
         topic: str,
         codec: int = Codec.NONE,
-        delivery_timeout_ms: int = DELIVERY_TIMEOUT_MS,
+        on_stored: OnStored | None = None,
+        tags: dict[int, bytes] | None = None,
+        max_batch_bytes: int | None = None,
     ) -> None:
-        self._cluster = cluster
-        self._topic = topic
-        self._codec = Codec(codec)
-        self._delivery_timeout_ms = delivery_timeout_ms
-        self._producer: InitProducerIdResponse | None = None
-        self._sequences: dict[int, int] = {}  # the next sequence number of each partition
         self.written = 0
         self.has_replaced_timestamps = False
-        self._find_leaders()
+        self.on_stored = on_stored
+        self._cluster = cluster
+        self._topic = topic
+        self._tags = tags
+        self._leaders = leaders_of(require_topics(cluster, [topic]))
+        self._queues = {
+            tp: PartitionQueue(BatchBuilder(Codec(codec), max_batch_bytes or BATCH_BYTES))
+            for tp in self._leaders
+        }
+        self._buffered_bytes = 0
+        self._flights: list[Flight] = []
+        self._producer: Producer | None = None
+        self._has_requested_producer = False
 
     @property
     def partitions(self) -> int:
-        return len(self._leaders)
+        return len(self._queues)
 
-    def write_chunk(self, partition: int, chunk: RecordChunk) -> int:
-        """Write a chunk, as its stored batch unless that is too large. Return the offset of its first record."""
-        if chunk.batch is not None:
-            try:
-                return self.send(partition, chunk.batch, chunk.count)
-            except BatchTooLarge:
-                if chunk.count == 1:
-                    raise
-        return self.write_records(partition, chunk.decode())
+    @property
+    def is_waiting(self) -> bool:
+        """Whether batches have been sent that are not acknowledged, and so are missing from `written`."""
+        return any(batch.attempts for queue in self._queues.values() for batch in queue.batches)
 
-    def write_records(self, partition: int, records: Sequence[Record]) -> int:
-        """Write records to a partition, and return the offset of the first."""
-        offset, *_ = [self._write(partition, batch) for batch in split_batches(records)]
-        return offset
+    def write_chunk(self, partition: int, chunk: RecordChunk) -> None:
+        """Queue a chunk, as its stored batch unless that is small or too large."""
+        queue = self._queue(partition)
+        self._buffered_bytes += queue.builder.add(chunk, queue.batches)
+        self._send_if_full()
 
-    def _write(self, partition: int, records: Sequence[Record]) -> int:
-        """Write records as one batch, and split it in half for as long as it is too large."""
-        try:
-            return self.send(partition, build_batch(records, codec=self._codec), len(records))
-        except BatchTooLarge:
-            if len(records) == 1:
-                raise
-            half = len(records) // 2
-            offset = self._write(partition, records[:half])
-            self._write(partition, records[half:])
-            return offset
+    def write_batch(self, partition: int, batch: bytes) -> None:
+        """Queue a batch that is neither merged nor split. It may have unused offsets, or be a control batch."""
+        queue = self._queue(partition)
+        queue.builder.finish(queue.batches)
+        queue.batches.append(OutgoingBatch(batch, may_split=False))
+        self._buffered_bytes += len(batch)
+        self._send_if_full()
 
-    def send(self, partition: int, batch: bytes, count: int) -> int:
-        """Send a batch of `count` records, retrying while the partition has no leader. Return its base offset."""
-        is_idempotent = self._is_idempotent()
-        if is_idempotent:
-            batch = self._with_sequence(partition, batch)
-        data = [
-            TopicProduceData(
-                name=self._topic, partition_data=[PartitionProduceData(index=partition, records=batch)]
-            )
-        ]
-        request = ProduceRequest(acks=ACKS_ALL, timeout_ms=REQUEST_TIMEOUT_MS, topic_data=data)
-        name = f"{self._topic}-{partition}"
-        failure, is_retry = broker_error(ErrorCode.LEADER_NOT_AVAILABLE, None, name), False
-        for _ in attempts(self._delivery_timeout_ms):
-            if partition not in self._leaders:
-                raise CommandError(
-                    f"topic {self._topic} has no partition {partition}; it has {sorted(self._leaders)}"
-                )
-            leader = self._leaders[partition]
+    def write_records(self, partition: int, records: Sequence[Record]) -> None:
+        """Write records, and flush."""
+        self.write_chunk(partition, RecordChunk(partition, -1, len(records), records))
+        self.flush()
+
+    def flush(self) -> None:
+        """Wait until all batches are acknowledged."""
+        self._send_buffered()
+        while self._flights:
+            self._finish_round()
+            self._start_round(self._queued_partitions())
+
+    def _queue(self, partition: int) -> PartitionQueue:
+        if (self._topic, partition) not in self._queues:
+            numbers = [number for _, number in self._queues]
+            raise CommandError(f"topic {self._topic} has no partition {partition}; it has {numbers}")
+        return self._queues[self._topic, partition]
+
+    def _queued_partitions(self) -> list[TopicPartition]:
+        return [tp for tp, queue in self._queues.items() if queue.batches]
+
+    def _send_if_full(self) -> None:
+        if self._buffered_bytes >= BUFFER_BYTES:
+            self._send_buffered()
+
+    def _send_buffered(self) -> None:
+        """Send rounds until every batch is acknowledged or in flight."""
+        self._buffered_bytes = 0
+        for queue in self._queues.values():
+            queue.builder.finish(queue.batches)
+        while True:
+            self._finish_round()
+            self._start_round(self._queued_partitions())
+            sent_count = sum(count for flight in self._flights for count in flight.counts.values())
+            if sent_count == sum(len(queue.batches) for queue in self._queues.values()):
+                return
+
+    def _start_round(self, partitions: Sequence[TopicPartition]) -> None:
+        if partitions and not self._has_requested_producer:
+            self._producer = request_producer(self._cluster)
+            self._has_requested_producer = True
+
+        by_leader: dict[int, dict[TopicPartition, list[bytes]]] = defaultdict(dict)
+        for tp in partitions:
+            by_leader[self._leaders[tp]][tp] = self._next_batches(self._queues[tp])
+        for leader, batches in by_leader.items():
+            counts = {tp: len(each) for tp, each in batches.items()}
+            responses: Iterator[ProduceResponse] = iter(())
             if leader >= 0:
-                try:
-                    response = self._cluster.send_once(request, leader)
-                except BrokerUnavailable as error:
-                    if not is_idempotent and not isinstance(error, AdvertisedAddressUnreachable):
-                        raise
-                    failure = error  # Retry until the broker is back or has been replaced as the leader.
-                else:
-                    row = response.responses[0].partition_responses[0]
-                    if not row.error_code:
-                        self.written += count
-                        self._sequences[partition] = advance_sequence(
-                            self._sequences.get(partition, 0), count
-                        )
-                        # For a duplicate batch, a broker returns a timestamp whatever the timestamp type.
-                        self.has_replaced_timestamps |= row.log_append_time_ms >= 0 and not is_retry
-                        return row.base_offset
-                    failure = broker_error(row.error_code, row.error_message, name, "WRITE")
-                    if row.error_code == ErrorCode.MESSAGE_TOO_LARGE:
-                        raise BatchTooLarge(str(failure))
-                    expects_failover = is_idempotent and row.error_code == ErrorCode.KAFKA_STORAGE_ERROR
-                    if row.error_code not in NO_LEADER and not expects_failover:
-                        break
-            is_retry = True
-            with suppress(BrokerUnavailable):
-                self._find_leaders()
-        raise failure
+                requests = [self._request(batches, index) for index in range(max(counts.values()))]
+                responses = self._cluster.send_pipelined(requests, leader)
+                for tp, count in counts.items():
+                    for batch in islice(self._queues[tp].batches, count):
+                        batch.attempts += 1
+            self._flights.append(Flight(counts, responses))
 
-    def _is_idempotent(self) -> bool:
-        if self._producer is None:
-            for _ in attempts():
-                self._producer = self._cluster.send(InitProducerIdRequest(transactional_id=None))
-                if not self._producer.error_code or not error_of(self._producer.error_code).retriable:
-                    break
-        # An error means that it is not authorized.
-        return self._producer is not None and not self._producer.error_code
+    def _next_batches(self, queue: PartitionQueue) -> list[bytes]:
+        """Return a partition's batches for one round, with their sequence numbers."""
+        first = queue.batches[0]
+        if self._producer is None or first.header.is_control:
+            return [first.data]
+        stamped = []
+        sequence = queue.sequence
+        for batch in islice(queue.batches, MAX_IN_FLIGHT if queue.is_known_to_broker else 1):
+            if batch.header.is_control:  # It has no sequence number that would keep it in order.
+                break
+            stamped.append(with_sequence(batch.data, self._producer, sequence))
+            sequence = advance_sequence(sequence, batch.offset_count)
+        return stamped
 
-    def _with_sequence(self, partition: int, batch: bytes) -> bytes:
-        """Stamp a batch with this producer's ID, epoch and next sequence number."""
-        assert self._producer is not None
-        header = read_header(batch)._replace(
-            producer_id=self._producer.producer_id,
-            producer_epoch=self._producer.producer_epoch,
-            base_sequence=self._sequences.get(partition, 0),
+    def _request(self, batches: Mapping[TopicPartition, Sequence[bytes]], index: int) -> ProduceRequest:
+        rows = [
+            PartitionProduceData(index=number, records=each[index])
+            for (_, number), each in batches.items()
+            if index < len(each)
+        ]
+        return ProduceRequest(
+            acks=ACKS_ALL,
+            timeout_ms=REQUEST_TIMEOUT_MS,
+            topic_data=[TopicProduceData(name=self._topic, partition_data=rows)],
+            unknown_tags=self._tags,
         )
-        records = memoryview(batch)[HEADER_SIZE:]
-        return pack_header(header, [records]) + records
 
-    def _find_leaders(self) -> None:
-        (topic,) = require_topics(self._cluster, [self._topic])
-        self._leaders = {each.partition_index: each.leader_id for each in topic.partitions}
+    def _finish_round(self) -> None:
+        """Wait for the round in flight, and repeat it for the partitions that have a transient failure."""
+
+        def attempt(partitions: list[TopicPartition], is_retry: bool) -> dict[TopicPartition, Any]:
+            if is_retry:
+                self._leaders |= current_leaders(self._cluster, partitions)
+                self._start_round(partitions)
+            results: dict[TopicPartition, Any] = {}
+            while self._flights:
+                results |= self._receive(self._flights.pop())
+            return results
+
+        retrier = self._cluster.retrier
+        partitions = [tp for flight in self._flights for tp in flight.counts]
+        with retrier.using(retrier.policy.for_transfer()):
+            outcome = retrier.run(partitions, attempt, self._retry_rule())
+
+        for tp, row in outcome.results.items():
+            if row.error_code in TOO_LARGE and self._split_first(self._queues[tp]):
+                continue
+            if row.error_code:
+                error = broker_error(row.error_code, row.error_message, f"{tp[0]}-{tp[1]}", "WRITE")
+                is_uncertain = not outcome.uncertain.isdisjoint(outcome.results)
+                raise with_uncertainty(error, MAY_BE_STORED) if is_uncertain else error
+
+    def _retry_rule(self) -> RetryRule:
+        effect = Effect.NOT_IDEMPOTENT if self._producer is None else Effect.IDEMPOTENT
+        return leader_rule(effect)._replace(uncertainty=MAY_BE_STORED)
+
+    def _receive(self, flight: Flight) -> dict[TopicPartition, Any]:
+        """Acknowledge the batches of each partition up to its first failure, and return those failures."""
+        failures: dict[TopicPartition, Any] = {}
+        remaining = dict(flight.counts)
+        unanswered: Leaderless | BrokerUnavailable = Leaderless()
+        try:
+            for response in flight.responses:
+                for row in response.responses[0].partition_responses:
+                    tp = self._topic, row.index
+                    if tp in failures:
+                        continue
+                    if row.error_code:
+                        failures[tp] = row
+                    else:
+                        remaining[tp] -= 1
+                        self._acknowledge(tp, row.base_offset, row.log_append_time_ms)
+        except BrokerUnavailable as error:
+            unanswered = error
+        return {tp: failures.get(tp, unanswered) for tp, count in remaining.items() if count}
+
+    def _acknowledge(self, tp: TopicPartition, base_offset: int, append_time_ms: int) -> None:
+        queue = self._queues[tp]
+        batch = queue.batches.popleft()
+        if not batch.header.is_control:
+            self.written += batch.header.count
+            queue.sequence = advance_sequence(queue.sequence, batch.offset_count)
+            queue.is_known_to_broker = True
+        # For a duplicate batch, a broker returns a timestamp whatever the timestamp type.
+        self.has_replaced_timestamps |= append_time_ms >= 0 and batch.attempts == 1
+        if self.on_stored is not None:
+            self.on_stored(tp[1], base_offset, batch.offset_count)
+
+    def _split_first(self, queue: PartitionQueue) -> bool:
+        """Replace the first batch with its halves, if it has any. The sequence numbers of later batches stay the same."""
+        halves = queue.builder.split(queue.batches[0])
+        if halves:
+            queue.batches.popleft()
+            queue.batches.extendleft(reversed(halves))
+        return bool(halves)
 
 
-def split_batches(records: Sequence[Record]) -> list[list[Record]]:
-    """Split records into batches that brokers accept by default."""
-    result: list[list[Record]] = [[]]
-    size = 0
-    for record in records:
-        record_size = estimated_size(record)
-        if size + record_size > BATCH_BYTES and result[-1]:
-            result.append([])
-            size = 0
-        result[-1].append(record)
-        size += record_size
-    return result
+def request_producer(cluster: Cluster) -> Producer | None:
+    """Return a new producer ID, or None if the cluster does not give this user one."""
+    response = cluster.send(InitProducerIdRequest(transactional_id=None))
+    if response.error_code in LEADER_ERRORS:  # It has lasted until the deadline, and is no refusal.
+        require_success(response, "cannot get a producer ID")
+    return None if response.error_code else Producer(response.producer_id, response.producer_epoch)
+
+
+def with_sequence(batch: bytes, producer: Producer, sequence: int) -> bytes:
+    header = read_header(batch)._replace(
+        producer_id=producer.id, producer_epoch=producer.epoch, base_sequence=sequence
+    )
+    records = memoryview(batch)[HEADER_SIZE:]
+    return pack_header(header, [records]) + records

@@ -12,6 +12,8 @@ from wire.schema import WireStruct
 
 Error = TypeVar("Error", bound=CommandError)
 
+MAY_BE_APPLIED = "the change may have been applied"
+
 
 class Effect(Enum):
     READ = auto()
@@ -24,6 +26,7 @@ READ_WORDS = ("ApiVersions", "Describe", "Fetch", "Find", "List", "Metadata")
 
 NOT_IDEMPOTENT = {
     "CreateDelegationTokenRequest",  # It would create a second token.
+    "ProduceRequest",  # `RecordWriter` makes it idempotent, with a producer ID.
     "WriteTxnMarkersRequest",  # It could abort the producer's next transaction.
 }
 
@@ -64,7 +67,7 @@ def clear_error(result: Any, code: int | None) -> None:
             row.error_code = ErrorCode.NONE
 
 
-def with_uncertainty(error: Error, consequence: str = "the change may have been applied") -> Error:
+def with_uncertainty(error: Error, consequence: str = MAY_BE_APPLIED) -> Error:
     """Add to an error that an attempt has an unknown outcome."""
     if not error.may_have_been_applied:
         error.may_have_been_applied = True

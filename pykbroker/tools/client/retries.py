@@ -38,8 +38,8 @@ from typing import Any, Generic, NamedTuple, TypeVar
 
 from pykbroker.base.machine import system
 from pykbroker.base.machine.clock import SystemClock
-from pykbroker.tools.client.errors import BrokerUnavailable, print_notice
-from pykbroker.tools.client.request_effects import Effect, error_rows, with_uncertainty
+from pykbroker.tools.client.errors import BrokerUnavailable, CommandError, print_notice
+from pykbroker.tools.client.request_effects import MAY_BE_APPLIED, Effect, error_rows, with_uncertainty
 from wire.errors import ErrorCode
 
 Key = TypeVar("Key", bound=Hashable)
@@ -79,6 +79,7 @@ UNCERTAIN_ERRORS = frozenset(
         ErrorCode.NOT_ENOUGH_REPLICAS_AFTER_APPEND,
         ErrorCode.NOT_LEADER_OR_FOLLOWER,  # The leader may have been replaced while it waited for its followers.
         ErrorCode.REQUEST_TIMED_OUT,
+        ErrorCode.UNKNOWN_SERVER_ERROR,
     }
 )
 """The errors that a broker can return although it has applied the change."""
@@ -121,6 +122,7 @@ class RetryRule(NamedTuple):
         error_timeout_ms: Return such an error already after this time, because the caller can do without the result.
         describe: Names a key in the notice.
         rows: Returns the parts of a result whose error codes count.
+        uncertainty: What an error says after an attempt with an unknown effect.
     """
 
     effect: Effect = Effect.READ
@@ -128,6 +130,7 @@ class RetryRule(NamedTuple):
     error_timeout_ms: int | None = None
     describe: Callable[[Any], str] = str
     rows: Callable[[Any], Iterable[Any]] = error_rows
+    uncertainty: str = MAY_BE_APPLIED
 
     def retriable_error(self, result: object) -> ErrorCode | None:
         codes = (row.error_code for row in self.rows(result))
@@ -198,12 +201,12 @@ class Retrier:
         outcome: Outcome[Key, Result] = Outcome({}, set())
         try:
             self._repeat(call, list(keys), attempt, rule, outcome)
-        except BrokerUnavailable as error:
-            error.was_sent = (
-                False  # If this call was a lookup, the request that it was for has not been sent.
-            )
+        except CommandError as error:
+            if isinstance(error, BrokerUnavailable):
+                # If this call was a lookup, the request that it was for has not been sent.
+                error.was_sent = False
             if outcome.uncertain:
-                with_uncertainty(error)
+                with_uncertainty(error, rule.uncertainty)
             raise
         finally:
             self._call = outer_call
@@ -260,14 +263,16 @@ class Retrier:
         for key, result in results.items():
             if isinstance(result, BrokerUnavailable):
                 failures[key] = result
-                is_uncertain = result.was_sent
+                is_uncertain = rule.effect is not Effect.READ and result.was_sent
             else:
                 outcome.results[key] = result
                 code = rule.retriable_error(result)
                 if code is not None:
                     failures[key] = code
-                is_uncertain = code in UNCERTAIN_ERRORS
-            if is_uncertain and rule.effect is not Effect.READ:
+                is_uncertain = rule.effect is not Effect.READ and any(
+                    row.error_code in UNCERTAIN_ERRORS for row in rule.rows(result)
+                )
+            if is_uncertain:
                 outcome.uncertain.add(key)
         return failures
 

@@ -62,9 +62,7 @@ def plan_record(cluster: Cluster, params: Params) -> Change:
 
     def apply(cluster: Cluster) -> None:
         record = Record(0, SystemClock().now_ms(), key, value, headers)
-        RecordWriter(cluster, name, delivery_timeout_ms=cluster.retrier.policy.transfer_ms).write_records(
-            partition, [record]
-        )
+        RecordWriter(cluster, name).write_records(partition, [record])
 
     preview = record_document(built) | {
         "topic": name,

@@ -170,12 +170,13 @@ def test_interrupted_import_resumes_without_duplicates(run: Run, broker: Broker,
     path.write_text("".join(f'{{"partition": {number % 2}, "value": "{number}"}}\n' for number in range(9)))
     broker.create_topic("orders", 2)
     into = ["import", str(path), "--topic", "orders"]
-    with broker.faults.on(api="Produce", nth=2).fail_after("UNKNOWN_SERVER_ERROR"):
+    with broker.faults.on(api="Produce", times=1).fail_after("UNKNOWN_SERVER_ERROR"):
         done = run(*into)
     assert (
-        "incomplete: 5 records written to orders; run the same command with --resume to write the rest"
+        "incomplete: 0 records written to orders, and possibly more; run the same command with --resume to write the rest"
         in done.err
     )
+    assert "may have been stored" in done.err
     again = run(*into)
     assert (
         again.code,
