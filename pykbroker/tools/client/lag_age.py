@@ -30,7 +30,13 @@ from pykbroker.tools.client import TopicPartition
 from pykbroker.tools.client.cluster import Cluster
 from pykbroker.tools.client.errors import CommandError, broker_error
 from pykbroker.tools.client.group_offsets import PartitionLag, existing_topics
-from pykbroker.tools.client.topic_lookup import EARLIEST, list_offsets, partitions_by_key
+from pykbroker.tools.client.topic_lookup import (
+    EARLIEST,
+    Leaderless,
+    list_offsets,
+    partitions_by_key,
+    send_to_leaders,
+)
 from wire.errors import WireError
 from wire.messages.fetch import FetchPartition, FetchRequest, FetchTopic, PartitionData
 from wire.records.record import Record
@@ -214,40 +220,54 @@ def start_searches(
 def fetch_next(
     cluster: Cluster, leader: int, committed_only: bool, searches: Iterable[PartitionSearch]
 ) -> None:
-    """Send one Fetch, for as many of the searches as its response has room for."""
+    """Fetch the next batches of as many of the searches as one response has room for."""
     included: dict[TopicPartition, PartitionSearch] = {}
-    by_topic = defaultdict(list)
     room = MAX_FETCH_BYTES
     for search in searches:
         if search.max_bytes <= room:
             room -= search.max_bytes
             included[search.topic_partition] = search
-            topic, number = search.topic_partition
-            by_topic[topic].append(
-                FetchPartition(
-                    partition=number, fetch_offset=search.fetch_offset, partition_max_bytes=search.max_bytes
-                )
-            )
-    request = FetchRequest(
+
+    def send(node: int, partitions: list[TopicPartition]) -> dict[TopicPartition, PartitionData]:
+        for tp in partitions:
+            included[tp].leader = node
+        response = cluster.send_once(fetch_request([included[tp] for tp in partitions], committed_only), node)
+        if response.error_code:
+            return dict.fromkeys(partitions, PartitionData(error_code=response.error_code))
+        # A throttled response has no partitions. The broker then delays the next request.
+        return {
+            (topic.topic, row.partition_index): row
+            for topic in response.responses
+            for row in topic.partitions
+        }
+
+    try:
+        rows = send_to_leaders(cluster, dict.fromkeys(included, leader), send)
+    except CommandError as error:
+        for search in included.values():
+            search.problem = str(error)
+        return
+    for tp, row in rows.items():
+        included[tp].add_response(
+            PartitionData(error_code=row.error_code) if isinstance(row, Leaderless) else row
+        )
+
+
+def fetch_request(searches: Iterable[PartitionSearch], committed_only: bool) -> FetchRequest:
+    by_topic = defaultdict(list)
+    for search in searches:
+        topic, number = search.topic_partition
+        row = FetchPartition(
+            partition=number, fetch_offset=search.fetch_offset, partition_max_bytes=search.max_bytes
+        )
+        by_topic[topic].append(row)
+    return FetchRequest(
         max_wait_ms=0,
         min_bytes=1,
         max_bytes=MAX_FETCH_BYTES,
         isolation_level=int(committed_only),
         topics=[FetchTopic(topic=topic, partitions=rows) for topic, rows in by_topic.items()],
     )
-
-    try:
-        response = cluster.send(request, leader)
-        if response.error_code:
-            raise broker_error(response.error_code, None, f"broker {leader}")
-    except CommandError as error:
-        for search in included.values():
-            search.problem = str(error)
-        return
-    # A throttled response has no partitions. The broker then delays the next request.
-    for topic_row in response.responses:
-        for row in topic_row.partitions:
-            included[topic_row.topic, row.partition_index].add_response(row)
 
 
 def with_age(partition: PartitionLag, search: PartitionSearch | None, now_ms: int) -> PartitionLag:

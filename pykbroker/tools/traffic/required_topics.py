@@ -7,8 +7,9 @@ from typing import NamedTuple
 
 from pykbroker.api.named_resources import named_partitions
 from pykbroker.base.text.words import pluralize
-from pykbroker.tools.client.cluster import Cluster, attempts
+from pykbroker.tools.client.cluster import Cluster
 from pykbroker.tools.client.errors import require_success
+from pykbroker.tools.client.retries import polls
 from pykbroker.tools.client.topic_lookup import all_topics
 from pykbroker.tools.client.topic_requests import create_topic
 from pykbroker.tools.traffic.recording import REQUEST, RESPONSE, Event
@@ -85,7 +86,7 @@ def create_missing_topics(cluster: Cluster, required: Mapping[str, int]) -> Iter
         elif existing[name] < partitions:
             actual_count = pluralize(existing[name], "partition")
             yield f"topic {name} has only {actual_count}, but had {recorded_count} on the recorded broker"
-    for _ in attempts():
+    for _ in polls():
         with_leaders = {
             row.name for row in all_topics(cluster) if all(each.leader_id >= 0 for each in row.partitions)
         }

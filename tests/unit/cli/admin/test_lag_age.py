@@ -213,6 +213,14 @@ def test_unknown_age_is_explained_and_fails_only_a_check(run, broker):
     assert run("lag", "--max-age", "1h").code == 1
 
 
+def test_fetch_is_repeated_after_a_leader_change(run, broker):
+    broker.produce("orders", "a", timestamp_ms=seconds_ago(1))
+    commit_offsets(broker, "readers", 0)
+    fault = broker.faults.on("Fetch", times=2).fail("NOT_LEADER_OR_FOLLOWER")
+    assert ages(run) == {"readers": 1}
+    assert fault.hits == 2
+
+
 def test_search_ends_at_its_timeout(run, broker, stopped_clock):
     broker.produce("orders", "a", timestamp_ms=seconds_ago(1))
     commit_offsets(broker, "readers", 0)
