@@ -38,6 +38,11 @@ def test_export_writes_a_record_above_the_default_limit(broker: Broker, tmp_path
     file.unlink()
 
 
+def test_consume_until_the_end_prints_a_record_above_the_default_limit(broker, capsysbinary):
+    assert cli.main(["consume", "t", "--stop-at-end", "--bootstrap-server", broker.bootstrap_servers]) == 0
+    assert len(capsysbinary.readouterr().out) == SIZE + 1
+
+
 def test_consume_reports_a_batch_that_its_client_cannot_decompress(broker, capsys):
     assert cli.main(
         [
@@ -45,7 +50,8 @@ def test_consume_reports_a_batch_that_its_client_cannot_decompress(broker, capsy
             "t",
             "--from",
             "beginning",
-            "--stop-at-end",
+            "--max-messages",
+            "1",
             "--bootstrap-server",
             broker.bootstrap_servers,
         ]

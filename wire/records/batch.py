@@ -28,6 +28,7 @@ HEADER_SIZE = HEADER.size  # 61
 LOG_OVERHEAD = 12  # base_offset and batch_length, which batch_length does not count
 PREFIX = Struct(">qii")  # base_offset, batch_length, partition_leader_epoch
 PREFIX_SIZE = PREFIX.size  # 16
+_unpack_length = Struct(">8xi").unpack_from
 CRC_OFFSET = 17
 ATTRIBUTES_OFFSET = 21  # where the checksummed part begins
 MAGIC_OFFSET = 16
@@ -157,7 +158,7 @@ def peek_size(buf: Buffer, pos: int, end: int) -> int | None:
     """
     if end - pos < LOG_OVERHEAD:
         return None
-    length = int.from_bytes(buf[pos + 8 : pos + LOG_OVERHEAD], "big", signed=True)
+    length: int = _unpack_length(buf, pos)[0]
     if length < LEGACY_OVERHEAD_MIN:
         raise CorruptBatch(f"a record batch declares {length} bytes, which is too few for any message format")
     if end - pos <= MAGIC_OFFSET:

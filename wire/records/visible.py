@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
 
 from wire.records.batch import (
+    HEADER_SIZE,
+    LOG_OVERHEAD,
     MAGIC_OFFSET,
     MAGIC_V2,
     TIMESTAMP_TYPE_BIT,
     BatchHeader,
     Codec,
+    InvalidRecord,
     peek_size,
     read_header,
     require_v2,
@@ -18,6 +21,7 @@ from wire.records.batch import (
 from wire.records.compression import DEFAULT_LIMIT
 from wire.records.legacy import decompress_wrapper, read_messages
 from wire.records.markers import read_marker
+from wire.records.parsing import decode_records
 from wire.records.record import Record, read_records
 
 
@@ -25,7 +29,7 @@ class VisibleBatch(NamedTuple):
     """The records of one batch. `is_append_time` is true if their timestamp type is LogAppendTime."""
 
     is_append_time: bool
-    records: Iterable[Record]
+    records: Sequence[Record]
 
 
 def visible_records(
@@ -50,6 +54,34 @@ def visible_batches(
             yield from legacy_batches(data[position : position + size], limit)
         elif is_visible:
             yield VisibleBatch(header.is_log_append_time, read_records(data, header, position, limit))
+
+
+def merged_visible_batches(
+    data: bytes, aborted: Iterable[tuple[int, int]] = (), limit: int = DEFAULT_LIMIT
+) -> Iterator[VisibleBatch]:
+    """Like `visible_batches`, but the leading batches without any attribute are yielded as one.
+
+    Those are neither compressed nor transactional, so a shorter loop can decode them. It takes a third of the time for
+    batches of one record. `visible_batches` continues at the first other batch, and reports any error.
+    """
+    records: list[Record] = []
+    position = 0
+    while position + HEADER_SIZE <= len(data):
+        header = read_header(data, position)
+        end = position + LOG_OVERHEAD + header.batch_length
+        is_complete = position + HEADER_SIZE <= end <= len(data)
+        if header.magic != MAGIC_V2 or header.attributes or header.count < 0 or not is_complete:
+            break
+        count = len(records)
+        try:
+            decode_records(data[position + HEADER_SIZE : end], header, records.append)
+        except InvalidRecord:
+            del records[count:]
+            break
+        position = end
+
+    yield VisibleBatch(False, records)
+    yield from visible_batches(data[position:], aborted, limit)
 
 
 def stored_batches_in(
@@ -92,13 +124,14 @@ def legacy_batches(data: bytes, limit: int = DEFAULT_LIMIT) -> Iterator[VisibleB
 
 def next_fetch_offset(data: bytes) -> int:
     """Return the offset after the last complete batch or message, or -1 if there is none. Raises CorruptBatch."""
-    found = -1
+    last = None
     position = 0
     end = len(data)
     while (size := peek_size(data, position, end)) is not None and position + size <= end:
-        if data[position + MAGIC_OFFSET] < MAGIC_V2:
-            found = int.from_bytes(data[position : position + 8], "big") + 1
-        else:
-            found = read_header(data, position).next_offset
+        last = position
         position += size
-    return found
+    if last is None:
+        return -1
+    if data[last + MAGIC_OFFSET] < MAGIC_V2:
+        return int.from_bytes(data[last : last + 8], "big") + 1
+    return read_header(data, last).next_offset

@@ -5,7 +5,9 @@ An export cannot use librdkafka, which returns only records and truncates a head
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterator, Mapping, Sequence
+from operator import attrgetter
 from typing import NamedTuple
 
 from pykbroker.tools.client import TopicPartition
@@ -25,11 +27,12 @@ from wire.errors import ErrorCode, WireError
 from wire.messages.fetch import FetchPartition, FetchRequest, FetchTopic, PartitionData
 from wire.records.compression import MAX_LIMIT
 from wire.records.record import Record
-from wire.records.visible import next_fetch_offset, visible_batches
+from wire.records.visible import merged_visible_batches, next_fetch_offset
 
 FETCH_MAX_BYTES = 8 * 1024 * 1024
 PARTITION_MAX_BYTES = 1024 * 1024
 MAX_WAIT_MS = 500
+RUN_RECORDS = 10_000  # A run takes no further batch once it has this many records.
 NO_TOPIC_ID = bytes(16)
 TOPIC_ID_VERSIONS = (4, 18)
 """The usable Fetch versions if the topic ID is known. The newer ones use the ID, and so never read a recreated topic."""
@@ -41,6 +44,14 @@ class FetchedRecord(NamedTuple):
     partition: int
     record: Record
     is_append_time: bool = False
+
+
+class RecordRun(NamedTuple):
+    """Consecutive records of one partition, all with the same timestamp type."""
+
+    partition: int
+    is_append_time: bool
+    records: list[Record]
 
 
 class FetchedBatches(NamedTuple):
@@ -109,7 +120,16 @@ class RecordReader:
 
     def poll(self) -> list[FetchedRecord]:
         """Return the next records, or none after waiting for half a second."""
-        return [record for fetched in self.fetch() for record in self._visible_records(fetched)]
+        return [
+            FetchedRecord(partition, record, is_append_time)
+            for partition, is_append_time, records in self.poll_runs()
+            for record in records
+        ]
+
+    def poll_runs(self) -> Iterator[RecordRun]:
+        """Like `poll`, without a step for each record. The runs are decoded one at a time."""
+        for fetched in sorted(self.fetch(), key=attrgetter("partition")):
+            yield from self._visible_runs(fetched)
 
     def fetch(self) -> list[FetchedBatches]:
         """Return the next batches as they are stored. Raise CommandError if a partition fails until the deadline."""
@@ -179,17 +199,24 @@ class RecordReader:
         )
         return offsets.get((self._topic, number), -1)
 
-    def _visible_records(self, fetched: FetchedBatches) -> Iterator[FetchedRecord]:
+    def _visible_runs(self, fetched: FetchedBatches) -> Iterator[RecordRun]:
         """Yield the records in the requested range. The broker returns whole batches, which may extend beyond it."""
         number, fetch_offset, data, aborted = fetched
-        end = None if self._ends is None else self._ends[number]
+        end = math.inf if self._ends is None else self._ends[number]
+        run = RecordRun(number, False, [])
         try:
-            for is_append_time, records in visible_batches(data, aborted, MAX_LIMIT):
-                for record in records:
-                    if record.offset >= fetch_offset and (end is None or record.offset < end):
-                        yield FetchedRecord(number, record, is_append_time)
+            for is_append_time, records in merged_visible_batches(data, aborted, MAX_LIMIT):
+                if is_append_time != run.is_append_time or len(run.records) >= RUN_RECORDS:
+                    yield run
+                    run = RecordRun(number, is_append_time, [])
+                if records and (records[0].offset < fetch_offset or records[-1].offset >= end):
+                    run.records.extend(each for each in records if fetch_offset <= each.offset < end)
+                else:
+                    run.records.extend(records)
         except WireError as error:
+            yield run
             raise self._decode_error(number, error) from error
+        yield run
 
     def _decode_error(self, number: int, error: WireError) -> CommandError:
         return CommandError(f"{self._topic}-{number}: cannot decode the records: {error}")

@@ -173,12 +173,7 @@ class RecordSource(Protocol):
 
 
 class Receiver:
-    """The base class of `StandaloneReceiver` and `GroupReceiver`.
-
-    Attributes:
-        ended: The partitions that have been read to their end.
-        is_missing: None of the subscribed topics exists.
-    """
+    """The base class of `StandaloneReceiver` and `GroupReceiver`."""
 
     def __init__(
         self,
@@ -193,10 +188,8 @@ class Receiver:
         self._next_refresh_ms = 0
         self._linger_s = FIRST_LINGER_S
         self._has_reported_missing = False
-        self._waits_for_topic = True
         self._damage: CommandError | None = None  # raised once the records before it have been returned
-        self.is_reading = self.is_missing = False
-        self.ended: set[TopicPartition] = set()
+        self.is_reading = False
         settings = librdkafka_settings(
             cluster, {**consumer_defaults(), **defaults}, {**overrides, "enable.partition.eof": "true"}
         )
@@ -232,8 +225,6 @@ class Receiver:
         error: Any = message.error()
         code = error.code()
         if code == KafkaError._PARTITION_EOF:
-            tp: Any = message.topic(), message.partition()
-            self.ended.add(tp)
             self.is_reading = True
         elif code == KafkaError.UNKNOWN_TOPIC_OR_PART:
             self._next_refresh_ms = 0
@@ -247,20 +238,20 @@ class Receiver:
     def _refresh_metadata(self) -> None:
         """Check for new topics and partitions."""
         subscribed: dict[str, list[int]] = {}
-        self.is_missing = False
+        is_missing = False
         with suppress(KafkaException):  # No broker is available.
             topics = self._consumer.list_topics(self._subscription.topic, METADATA_TIMEOUT_S).topics
             existing = {
                 name: sorted(topic.partitions) for name, topic in topics.items() if topic.error is None
             }
             subscribed = {name: existing[name] for name in self._subscription.select(existing)}
-            self.is_missing = not subscribed
+            is_missing = not subscribed
         self._next_refresh_ms = self._clock.monotonic_ms() + (
             self._refresh_interval_ms if subscribed else MISSING_TOPIC_REFRESH_MS
         )
         if subscribed:
             self._on_metadata(subscribed)
-        elif self.is_missing and self._waits_for_topic and not self._has_reported_missing:
+        elif is_missing and not self._has_reported_missing:
             self._has_reported_missing = True
             print_notice("The topic does not exist yet. Waiting for it.")
 
@@ -284,17 +275,11 @@ class StandaloneReceiver(Receiver):
         offsets: Mapping[TopicPartition, int],
         overrides: Mapping[str, str] = {},
         adds_partitions: bool = True,
-        waits_for_topic: bool = True,
     ) -> None:
-        """Start reading at `offsets`.
-
-        Args:
-            adds_partitions: Also read partitions that are created later.
-            waits_for_topic: Announce that the consumer is waiting if the topic does not exist.
-        """
+        """Start reading at `offsets`. With `adds_partitions`, also read partitions that are created later."""
         defaults = {"group.id": UNUSED_GROUP, "isolation.level": "read_uncommitted"}
         super().__init__(cluster, subscription, defaults, {**overrides, "enable.auto.commit": "false"})
-        self._waits_for_topic, self._adds_partitions = waits_for_topic, adds_partitions
+        self._adds_partitions = adds_partitions
         self._next_refresh_ms = self._clock.monotonic_ms() + self._refresh_interval_ms
         if not offsets and adds_partitions:
             self._next_refresh_ms = 0

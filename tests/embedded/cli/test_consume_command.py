@@ -22,8 +22,8 @@ from pykbroker import testing
 from pykbroker.testing import Broker
 from pykbroker.tools.client.cluster import Cluster
 from pykbroker.tools.client.librdkafka import CONSUMER_PROTOCOL_SINCE, is_at_least
+from pykbroker.tools.client.record_reader import FetchedBatches, RecordReader
 from pykbroker.tools.client.record_receiver import (
-    ConsumedRecord,
     GroupReceiver,
     RecordSource,
     StandaloneReceiver,
@@ -85,21 +85,28 @@ def test_consumer_waits_for_a_matching_topic(broker: Broker, capsys: pytest.Capt
 
 @pytest.mark.parametrize("partitions", [[], ["--partition", "0"]])
 def test_bounded_read_does_not_wait_for_a_deleted_topic(
-    partitions: list[str], run: Run, broker: Broker, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    partitions: list[str], run: Run, broker: Broker, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     broker.produce("orders", "a")
 
-    class TopicDeletingReceiver(StandaloneReceiver):
+    class TopicDeletingReader(RecordReader):
         def __init__(self, *args: Any, **options: Any) -> None:
             assert run("topic", "delete", "orders", "--yes").code == 0
             super().__init__(*args, **options)
 
-    monkeypatch.setattr("pykbroker.cli.records.consume.StandaloneReceiver", TopicDeletingReceiver)
-    (tmp_path / "quickly").write_text("metadata.max.age.ms=100")
-    settings = "--command-config", str(tmp_path / "quickly")
-    found = run("consume", "orders", "--stop-at-end", *partitions, *settings)
+    monkeypatch.setattr("pykbroker.cli.records.consume.RecordReader", TopicDeletingReader)
+    found = run("consume", "orders", "--stop-at-end", *partitions)
     assert (found.code, found.out) == (1, "")
     assert found.err.startswith("pykbroker: topic orders does not exist;")
+
+
+def test_bounded_read_fails_if_fetches_keep_being_rejected(run: Run, broker: Broker, tmp_path: Path) -> None:
+    broker.produce("orders", "a")
+    (tmp_path / "impatient").write_text("default.api.timeout.ms=200")
+    broker.faults.on("Fetch").fail("NOT_LEADER_OR_FOLLOWER")
+    found = run("consume", "orders", "--stop-at-end", "--command-config", str(tmp_path / "impatient"))
+    assert (found.code, found.out) == (1, "")
+    assert "NOT_LEADER_OR_FOLLOWER" in found.err
 
 
 def test_bounded_read_stops_despite_a_busy_producer(
@@ -113,14 +120,12 @@ def test_bounded_read_stops_despite_a_busy_producer(
     producer.produce("orders", "a")
     producer.commit_transaction(DEADLINE_S)
 
-    class ProducingReceiver(StandaloneReceiver):
-        def poll(self) -> list[ConsumedRecord]:
+    class ProducingReader(RecordReader):
+        def fetch(self) -> list[FetchedBatches]:
             broker.produce("orders", "later")
-            found = super().poll()
-            self.ended.clear()
-            return found
+            return super().fetch()
 
-    monkeypatch.setattr("pykbroker.cli.records.consume.StandaloneReceiver", ProducingReceiver)
+    monkeypatch.setattr("pykbroker.cli.records.consume.RecordReader", ProducingReader)
     assert run("consume", "orders", "--stop-at-end").out == "a\n"
 
 

@@ -173,7 +173,7 @@ def test_consume_never_jumps_over_the_records_that_remain(run, broker, tmp_path,
     broker.produce("orders", "a", "b", "c")
     before_first_call(monkeypatch, consume, "print_until", lambda: delete_before(run, tmp_path, 1))
     done = run("consume", "orders", "--stop-at-end")
-    assert (done.code, "orders-0: offset 0 is out of range" in done.err) == (1, True)
+    assert (done.code, "orders-0: the offsets 0 to 0 were deleted" in done.err) == (1, True)
     before_first_call(monkeypatch, consume, "follow", lambda: delete_before(run, tmp_path, 2))
     assert run("consume", "orders", "--max-messages", "1").out == "c\n"
 
