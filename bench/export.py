@@ -5,7 +5,8 @@ python bench/export.py --baseline OLD_VENV/bin/pykbroker         # also another 
 python bench/export.py --records 200000 --rounds 1 consume jsonl
 
 All clients use one `pykbroker serve` of this checkout, with its defaults. Each cell has the medians of the rounds: the
-elapsed seconds, and in parentheses the client's CPU seconds. Every run must deliver all records.
+elapsed seconds, and in parentheses the client's CPU seconds. The last column divides this checkout's by kcat's.
+Every run must deliver all records.
 """
 
 from __future__ import annotations
@@ -151,6 +152,12 @@ def format_cell(timings: Sequence[Timing]) -> str:
     return f"{elapsed_s:.2f} ({cpu_s:.2f})"
 
 
+def format_ratio(ours: Sequence[Timing], theirs: Sequence[Timing]) -> str:
+    """Return the medians of the ratios of each round."""
+    pairs = zip(ours, theirs, strict=False)
+    return format_cell([(our[0] / their[0], our[1] / their[1]) for our, their in pairs])
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(
         description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
@@ -170,7 +177,7 @@ def main() -> None:
 
     with tempfile.TemporaryDirectory() as folder, serving(Path(folder)) as address:
         workloads = Workloads(Path(folder), address, arguments.records)
-        print(f"{'seconds (CPU)':24}" + "".join(f"{name:>16}" for name in programs))
+        print(f"{'seconds (CPU)':24}" + "".join(f"{name:>16}" for name in [*programs, "ratio to kcat"]))
         for workload in arguments.workloads:
             rows: dict[str, dict[str, list[Timing]]] = defaultdict(lambda: defaultdict(list))
             for _ in range(arguments.rounds):
@@ -178,10 +185,9 @@ def main() -> None:
                     for row, timing in workloads.run(workload, program).items():
                         rows[row][name].append(timing)
             for row, timings in rows.items():
-                print(
-                    f"{row:24}" + "".join(f"{format_cell(timings[name]):>16}" for name in programs),
-                    flush=True,
-                )
+                cells = [format_cell(timings[name]) for name in programs]
+                cells.append(format_ratio(timings["this checkout"], timings["kcat"]))
+                print(f"{row:24}" + "".join(f"{cell:>16}" for cell in cells), flush=True)
 
 
 if __name__ == "__main__":
