@@ -5,7 +5,6 @@ from __future__ import annotations
 import os
 import sys
 from collections.abc import Sequence
-from itertools import repeat
 
 from pykbroker.base.installation.collector import rare_collections
 from pykbroker.base.processes.standard_streams import stdin_reader
@@ -83,10 +82,8 @@ def produce(
 def send_lines(
     sender: RecordSender, line_format: LineFormat, first_number: int, lines: Sequence[bytes], partition: int
 ) -> None:
-    if line_format.is_verbatim:
-        sender.send_all(
-            first_number, zip(repeat(line_format.key), lines, repeat(line_format.headers)), partition
-        )
+    if line_format.is_verbatim and not line_format.headers:
+        sender.send_values(first_number, line_format.key, lines, partition)
         return
     for number, line in enumerate(lines, first_number):
         if not line_format.skips(line):

@@ -5,17 +5,20 @@
 
 The send buffer is bounded, so an input pipe blocks while the brokers are down. An invalid or oversized record does not
 block later ones. Any other error would affect all records, and ends the command.
+
+A delivery report costs nearly as much as sending the record, so librdkafka reports only failures. A record counts as written
+once it has left librdkafka's queue without such a report.
 """
 
 from __future__ import annotations
 
-from collections import deque
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections import defaultdict, deque
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
-from functools import partial
+from functools import cached_property, partial
 from typing import NamedTuple
 
-from confluent_kafka import KafkaError, KafkaException, Producer
+from confluent_kafka import KafkaError, KafkaException, Message, Producer
 
 from pykbroker.base.machine.clock import SystemClock
 from pykbroker.base.text.words import pluralize
@@ -65,17 +68,44 @@ class OutgoingRecord(NamedTuple):
     headers: Sequence[tuple[str, bytes | None]] = ()
 
 
-RecordFields = tuple[bytes | None, bytes | None, Sequence[tuple[str, bytes | None]]]
-"""An OutgoingRecord, or a plain tuple of its fields, which is cheaper to create."""
-SentRecord = tuple[int, RecordFields, int]
+SentRecord = tuple[int, OutgoingRecord, int]
 """A record with its number and its partition."""
+
+
+class ValueBlock:
+    """Records that differ only in their values, by which a failed one is found. Equal ones count as failing in order."""
+
+    def __init__(self, first_number: int, key: bytes | None, values: Sequence[bytes], partition: int) -> None:
+        self._first_number = first_number
+        self._key = key
+        self._values = values
+        self._partition = partition
+        self._excluded: set[int] = set()
+
+    @cached_property
+    def _numbers(self) -> dict[bytes, deque[int]]:
+        numbers: dict[bytes, deque[int]] = defaultdict(deque)
+        for number, value in enumerate(self._values, self._first_number):
+            numbers[value].append(number)
+        return numbers
+
+    def exclude(self, number: int) -> None:
+        """Never return this record, which is sent by itself."""
+        self._excluded.add(number)
+
+    def take(self, value: bytes) -> SentRecord:
+        """Return the first record with this value that has not been returned yet."""
+        number = self._numbers[value].popleft()
+        while number in self._excluded:
+            number = self._numbers[value].popleft()
+        return number, OutgoingRecord(self._key, value), self._partition
 
 
 class RecordSender:
     """A context manager that sends records, and waits on exit until each is acknowledged or has failed.
 
     Attributes:
-        written: The number of acknowledged records.
+        written: The number of acknowledged records. It can lag while others are pending.
         rejected: The number of failed records.
     """
 
@@ -83,7 +113,11 @@ class RecordSender:
         self, cluster: Cluster, topic: str, overrides: Mapping[str, str] = {}, unit: str = "line"
     ) -> None:
         """`overrides` are producer settings under Kafka's names. `unit` is what messages call one input."""
-        self.written = self.rejected = 0
+        self.rejected = 0
+        self._queued = (
+            0  # the records that librdkafka has taken, without those that it has reported as failed
+        )
+        self.written = 0
         self._topic, self._unit = topic, unit
         self._outage = OutageNotifier("Unsent records are kept until one is back.")
         self._clock = SystemClock()
@@ -100,47 +134,57 @@ class RecordSender:
             "batch.size": batch_bytes(cluster, topic),
         }
         settings = librdkafka_settings(cluster, defaults, overrides)
-        self._producer = create_client(Producer, settings | {"error_cb": self._outage.on_error})
+        self._producer = create_client(
+            Producer, settings | {"error_cb": self._outage.on_error, "delivery.report.only.error": True}
+        )
 
-    def send(self, number: int, record: RecordFields, partition: int = ANY_PARTITION) -> None:
+    def send(self, number: int, record: OutgoingRecord, partition: int = ANY_PARTITION) -> None:
         """Queue a record, blocking while the buffer is full. Raise CommandError if an earlier one failed fatally."""
         key, value, headers = record
         on_delivery = partial(self._on_delivery, (number, record, partition))
         while True:
             self._raise_if_failed()
+            header_list = list(headers) or None
+            self._queued += 1  # This comes first, because Ctrl-C takes effect as a call returns.
             try:
-                self._producer.produce(
-                    self._topic, value, key, partition, on_delivery, headers=list(headers) or None
-                )
+                self._producer.produce(self._topic, value, key, partition, on_delivery, headers=header_list)
                 return
             except BufferError:
+                self._queued -= 1
                 self._wait(self._producer.poll, POLL_TIMEOUT_S)
                 self._check_progress()
             except KafkaException as error:
+                self._queued -= 1
                 return self._on_failure(number, error.args[0])
 
-    def send_all(
-        self, first_number: int, records: Iterable[RecordFields], partition: int = ANY_PARTITION
+    def send_values(
+        self, first_number: int, key: bytes | None, values: Sequence[bytes], partition: int
     ) -> None:
-        """Call `send` for consecutively numbered records, but faster for those without headers that are queued at once."""
+        """Call `send` for consecutively numbered records without headers, but faster, because they share one callback."""
         self._raise_if_failed()
         produce = self._producer.produce
         topic = self._topic
-        on_delivery = self._on_delivery
-        for number, record in enumerate(records, first_number):
-            key, value, headers = record
-            if not headers:
-                try:
-                    produce(topic, value, key, partition, partial(on_delivery, (number, record, partition)))
-                    continue
-                except (BufferError, KafkaException):
-                    pass  # `send` waits, or reports the error.
-            self.send(number, record, partition)
+        block = ValueBlock(first_number, key, values, partition)
+        on_failure = partial(self._on_block_failure, block)
+        for number, value in enumerate(values, first_number):
+            self._queued += 1
+            try:
+                produce(topic, value, key, partition, on_failure)
+            except (BufferError, KafkaException):
+                self._queued -= 1
+                block.exclude(number)
+                self.send(number, OutgoingRecord(key, value), partition)  # It waits, or reports the error.
 
-    def _on_delivery(self, sent: SentRecord, error: KafkaError | None, _message: object) -> None:
-        if error is None:
-            self.written += 1
-        elif error.code() == SAME_BATCH_AS_INVALID:
+    def _on_block_failure(self, block: ValueBlock, error: KafkaError, message: Message) -> None:
+        self._queued -= 1
+        self._handle_report(block.take(message.value() or b""), error)
+
+    def _on_delivery(self, sent: SentRecord, error: KafkaError, _message: object) -> None:
+        self._queued -= 1
+        self._handle_report(sent, error)
+
+    def _handle_report(self, sent: SentRecord, error: KafkaError) -> None:
+        if error.code() == SAME_BATCH_AS_INVALID:
             self._to_resend.append(sent)
         else:
             number, _, _ = sent
@@ -163,9 +207,8 @@ class RecordSender:
 
     def _wait(self, method: Callable[[float], int], timeout_s: float) -> int:
         """Call the producer's `poll` or `flush`, and remember a fatal error for `_raise_if_failed`."""
-        written = self.written
         try:
-            result = method(timeout_s)
+            return method(timeout_s)
         except (KafkaException, SystemError) as raised:
             # If confluent-kafka runs a callback while its exception is pending, Python wraps that in a SystemError.
             cause: BaseException | None = raised
@@ -175,10 +218,16 @@ class RecordSender:
                 raise
             self._failure = self._convert(cause.args[0], f"cannot write to {self._topic}")
             return 0
-        if self.written > written:
+        finally:
+            self._count_written()
+
+    def _count_written(self) -> None:
+        # The producer's length also includes unhandled events, so this is exact only once it is 0.
+        written = self._queued - len(self._producer)
+        if written > self.written:
+            self.written = written
             self._last_progress_ms = self._clock.monotonic_ms()
             self._outage.end()
-        return result
 
     def _convert(self, error: KafkaError, subject: str) -> CommandError:
         """Convert an error. InitProducerId reports a missing WRITE permission as CLUSTER_AUTHORIZATION_FAILED."""

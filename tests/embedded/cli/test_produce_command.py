@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import gc
+import re
 import weakref
 
 import pytest
@@ -29,6 +30,17 @@ def test_rejected_line_does_not_block_the_others(command: list[str], run: Run, b
     assert done.code == 1
     assert "line 2 was not written: " in done.err
     assert "1 record not written, and 2 written" in done.err
+
+
+@pytest.mark.parametrize("buffered", [1, 100])
+def test_equal_rejected_lines_are_reported_with_their_own_numbers(run, broker, tmp_path, buffered):
+    broker.create_topic("orders", config={"max.message.bytes": 2000})
+    (tmp_path / "settings").write_text(f"queue.buffering.max.messages={buffered}")
+    large = b"x" * 3000
+    lines = [large, b"", large, b"a", large]
+    done = run("produce", "orders", "--command-config", str(tmp_path / "settings"), stdin=b"\n".join(lines))
+    assert re.findall(r"line (\d) was not written", done.err) == ["1", "3", "5"]
+    assert "3 records not written, and 2 written" in done.err
 
 
 @pytest.mark.skipif(not is_at_least((2, 4)), reason="older clients fail the whole batch")
