@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import MutableSequence, Sequence
+from collections.abc import Iterator, MutableSequence, Sequence
 
 from pykbroker.tools.client.record_chunks import RecordChunk, estimated_size
 from wire.errors import WireError
@@ -43,10 +43,10 @@ class BatchBuilder:
     def add(self, chunk: RecordChunk, batches: MutableSequence[OutgoingBatch]) -> int:
         """Add a chunk, append the batches that this completes, and return the approximate bytes of the chunk."""
         if chunk.batch is None:
-            return self._add_records(chunk.decode(), Codec.NONE, batches)
+            return self.add_records(chunk.decode(), Codec.NONE, batches)
         records = self._decode_if_small(chunk.batch)
         if records is not None:
-            return self._add_records(records, read_header(chunk.batch).codec, batches)
+            return self.add_records(records, read_header(chunk.batch).codec, batches)
         self.finish(batches)
         batches.append(OutgoingBatch(chunk.batch))
         return len(chunk.batch)
@@ -59,9 +59,10 @@ class BatchBuilder:
         except WireError:  # It is large after decompression, or invalid, which the broker reports.
             return None
 
-    def _add_records(
+    def add_records(
         self, records: Sequence[Record], codec: Codec, batches: MutableSequence[OutgoingBatch]
     ) -> int:
+        """Like `add`, for records that were stored with this codec."""
         added_size = 0
         for record in records:
             size = estimated_size(record)
@@ -76,12 +77,15 @@ class BatchBuilder:
     def finish(self, batches: MutableSequence[OutgoingBatch]) -> None:
         """Append the incomplete batch, if there is one."""
         if self._records:
-            batches.append(
-                OutgoingBatch(build_batch(self._records, codec=self._stored_codec or self._default_codec))
-            )
+            encoded = self.encode(self._records, self._stored_codec or self._default_codec)
+            batches.extend(OutgoingBatch(each) for each in encoded)
         self._records = []
         self._size = 0
         self._stored_codec = Codec.NONE
+
+    def encode(self, records: Sequence[Record], codec: Codec) -> Iterator[bytes]:
+        """Yield the batches for merged records. A restore overrides this to keep their offsets."""
+        yield build_batch(records, codec=codec)
 
     def split(self, batch: OutgoingBatch) -> list[OutgoingBatch]:
         """Return the halves of a batch that a broker has found too large, or nothing if it cannot be split."""
