@@ -10,7 +10,7 @@ from pykbroker.cli.common.command_tree import command_group
 
 COMMANDS = {
     "admin": ("acl", "config", "console", "group", "lag", "topic", "transactions", "user"),
-    "backups": ("backup", "restore"),
+    "backups": ("backup", "remove-from-backup", "restore"),
     "cluster": ("cluster",),
     "conformance_suite": ("conformance",),
     "installation": ("compile", "manual", "version"),

@@ -11,10 +11,11 @@ from pykbroker.cli.common.options import argument, option
 from pykbroker.cli.common.progress import Progress
 from pykbroker.tools.backups.backup_run import BackupOptions, BackupRun
 from pykbroker.tools.backups.folder import BackupFolder
-from pykbroker.tools.backups.source import PARTS
+from pykbroker.tools.backups.source import PARTS, SCHEMAS
 from pykbroker.tools.client.errors import CommandError, print_notice
 from pykbroker.tools.client.read_ends import TRANSACTION_WAIT_MS
 from pykbroker.tools.client.record_files.atomic_files import reporting_file_errors
+from pykbroker.tools.registry.records import TOPIC as SCHEMAS_TOPIC
 
 FIRST_RUN_NOTICE = "No client can read SCRAM credentials, so the backup has no users."
 
@@ -47,6 +48,8 @@ def backup(
     registry's schemas. A later run into the same directory copies only what is new. If anything cannot be saved, the
     command saves the rest and exits with 1.
     """
+    if SCHEMAS in without:
+        excluded_topics += (SCHEMAS_TOPIC,)
     options = BackupOptions(excluded_topics, without, transaction_wait * 1000, parse_keep(keep))
     folder = BackupFolder(directory)
     with (
@@ -56,13 +59,18 @@ def backup(
     ):
         is_first_run = manifest.saved_ms is None
         run = BackupRun(cluster, folder, manifest, options)
-        run.run(progress.update)
+        try:
+            run.run(progress.update)
+        finally:
+            # A run that fails may have committed a deletion, which no later one reports.
+            for notice in run.notices:
+                progress.notice(notice)
 
     records = pluralize(run.record_count, "new record")
     print_notice(f"Saved {pluralize(run.topic_count, 'topic')} with {records} to {directory}.")
     if is_first_run:
         print_notice(FIRST_RUN_NOTICE)
-    for line in (*run.notices, *run.problems):
+    for line in run.problems:
         print_notice(line)
     if run.problems:
         raise CommandError(

@@ -5,7 +5,8 @@ The run reads the cluster in this order:
 1. The topics and their IDs.
 2. The groups' offsets. They come before the end offsets, so that no saved offset is ahead of the saved records.
 3. The end offsets, which are lowered to the last stable offsets after a bounded wait.
-4. The records up to those ends.
+4. The records up to those ends. Before that, the run commits what --keep removes, because a full disk may need that space,
+   and verifies saved segments.
 5. The topics again. The results for a topic that was deleted or recreated meanwhile are discarded, because its offsets or
    records may belong to another topic of that name.
 
@@ -16,6 +17,9 @@ A copy of a compacted topic is correct only if it has every tombstone. So a topi
 last run is copied afresh, into a new directory of the same generation. That discards records, so it must not follow a
 change of `cleanup.policy`, which may be a mistake that is about to delete them in the cluster too. Such a change begins
 a new generation.
+
+A damaged segment is copied again. If that gives other bytes, because some of its records were deleted or compacted since,
+the topic begins a new generation too.
 """
 
 from __future__ import annotations
@@ -26,9 +30,12 @@ from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, TypeVar
 
 from pykbroker.base.machine.clock import SystemClock
-from pykbroker.base.text.words import parse_list
+from pykbroker.base.text.words import join_first, parse_list
 from pykbroker.tools.backups.folder import BackupFolder
-from pykbroker.tools.backups.manifest import Generation, Manifest, SavedOffset
+from pykbroker.tools.backups.manifest import Generation, Manifest, SavedOffset, encode_manifest
+from pykbroker.tools.backups.partition_bounds import Bounds, await_responding_leaders
+from pykbroker.tools.backups.pruning import mark_deleted_segments, prune, replace_offsets
+from pykbroker.tools.backups.repartition_topics import StreamsProgress, is_repartition_topic
 from pykbroker.tools.backups.source import (
     ACLS,
     EFFECTIVE_SETTINGS,
@@ -41,16 +48,19 @@ from pykbroker.tools.backups.source import (
     read_offsets,
     read_stored_topics,
     read_topics,
-    unreachable_leaders,
 )
 from pykbroker.tools.backups.topic_copy import HistoryBroken, TopicCopy, check_continuity
-from pykbroker.tools.client import TopicPartition
+from pykbroker.tools.backups.verification import find_damage
 from pykbroker.tools.client.acl_requests import has_authorizer
 from pykbroker.tools.client.cluster import Cluster
 from pykbroker.tools.client.errors import BrokerUnavailable, CommandError, broker_error
 from pykbroker.tools.client.quota_requests import describe_client_quotas
-from pykbroker.tools.client.read_ends import ReadableEnds, readable_ends, require_reached, stable_ends
-from pykbroker.tools.client.topic_lookup import EARLIEST, format_topic_id, list_offsets, topic_metadata
+from pykbroker.tools.client.read_ends import ReadableEnds, require_reached
+from pykbroker.tools.client.retries import LEADER_ERRORS
+from pykbroker.tools.client.topic_lookup import (
+    format_topic_id,
+    topic_metadata,
+)
 from wire.errors import ErrorCode
 from wire.messages.metadata import MetadataRequest
 
@@ -72,15 +82,6 @@ class BackupOptions:
     without: Collection[str]
     transaction_wait_ms: int
     keep_since_ms: int | None
-
-
-@dataclass
-class Bounds:
-    """The offsets of all partitions that have a leader. `stable` has the ends up to which a run can copy."""
-
-    starts: dict[TopicPartition, int]
-    ends: ReadableEnds
-    stable: dict[TopicPartition, int]
 
 
 @dataclass
@@ -114,20 +115,25 @@ class BackupRun:
         self._manifest = manifest
         self._options = options
         self._current = manifest.current_generations()
+        self._streams = StreamsProgress(cluster)
         self._now_ms = SystemClock().now_ms()
 
     def run(self, show_progress: Callable[[str], None]) -> None:
         cluster = self._cluster
         self._check_cluster_id()
+        listed = read_topics(cluster)
+        # Repartition topics go first, before their applications delete more records.
         topics = {
-            name: topic
-            for name, topic in read_topics(cluster).items()
+            name: listed[name]
+            for name in sorted(listed, key=is_repartition_topic, reverse=True)
             if not is_excluded(name, self._options.excluded_topics)
         }
         offsets = self._read_part(GROUPS, lambda: read_offsets(cluster))
-        topics = self._with_reachable_leaders(topics, topics)
+        topics = self._with_responding_leaders(topics)
         configs = read_configs(cluster, topics)
-        bounds = self._read_bounds(list(topics.values()))
+        topics, bounds = self._read_bounds(topics)
+        self._prune(listed, bounds)
+        damaged = find_damage(self._folder, self._manifest, bounds.stable, self._now_ms, show_progress)
 
         copies = {}
         while topics:
@@ -139,13 +145,13 @@ class BackupRun:
             except CommandError as error:
                 fix = "; or leave it out with --exclude-topic" if error.is_unauthorized else ""
                 self.problems.append(f"Topic {name} was not saved: {error}{fix}")
-                if isinstance(error, BrokerUnavailable):
+                if isinstance(error, BrokerUnavailable) or error.code in LEADER_ERRORS:
                     # Otherwise the run would wait as long again for each other topic of the failed broker.
-                    topics = self._with_reachable_leaders(topics, read_topics(cluster))
+                    topics = self._with_responding_leaders(topics)
 
         self._adopt(copies, offsets)
+        self._report_damage(damaged)
         self._save_acls_and_quotas()
-        self._prune()
         self._manifest.saved_ms = self._now_ms
         self._folder.commit(self._manifest)
 
@@ -172,28 +178,41 @@ class BackupRun:
             )
             return None
 
-    def _with_reachable_leaders(
-        self, topics: Mapping[str, MetadataResponseTopic], latest: Mapping[str, MetadataResponseTopic]
+    def _with_responding_leaders(
+        self, topics: Mapping[str, MetadataResponseTopic]
     ) -> dict[str, MetadataResponseTopic]:
-        """Return the topics whose leaders in the `latest` metadata all respond, and report the others."""
-        current = {name: latest.get(name, topic) for name, topic in topics.items()}
-        errors = unreachable_leaders(self._cluster, current.values())
-        reachable = {}
-        for name, topic in topics.items():
-            partitions = current[name].partitions
-            if leaderless := [each.partition_index for each in partitions if each.leader_id < 0]:
-                self.problems.append(f"Topic {name} was not saved: partition {leaderless[0]} has no leader")
-            elif failed := [each.leader_id for each in partitions if each.leader_id in errors]:
-                self.problems.append(f"Topic {name} was not saved: {errors[failed[0]]}")
-            else:
-                reachable[name] = topic
-        return reachable
+        """Wait for the topics' leaders. Return the topics whose leaders all respond, and report the others."""
+        failures = await_responding_leaders(self._cluster, topics)
+        self.problems += [f"Topic {name} was not saved: {failures[name]}" for name in sorted(failures)]
+        return {name: topic for name, topic in topics.items() if name not in failures}
 
-    def _read_bounds(self, topics: list[MetadataResponseTopic]) -> Bounds:
-        ends = readable_ends(self._cluster, topics, skip_errors=True)
-        stable = stable_ends(self._cluster, ends.offsets, self._options.transaction_wait_ms)
-        starts = list_offsets(self._cluster, topics, EARLIEST, skip_errors=True)
-        return Bounds(starts, ends, stable)
+    def _read_bounds(
+        self, topics: Mapping[str, MetadataResponseTopic]
+    ) -> tuple[dict[str, MetadataResponseTopic], Bounds]:
+        """Return the topics that still have their leaders, and the offsets."""
+        bounds = Bounds()
+        bounds.read(self._cluster, topics, self._options.transaction_wait_ms)
+        complete = {name: topic for name, topic in topics.items() if bounds.has_all(topic)}
+        # A leader may have stopped since it responded.
+        if others := {name: topic for name, topic in topics.items() if name not in complete}:
+            others = self._with_responding_leaders(others)
+            bounds.read(self._cluster, others, self._options.transaction_wait_ms)
+        return complete | others, bounds
+
+    def _prune(self, listed: Mapping[str, MetadataResponseTopic], bounds: Bounds) -> None:
+        """Mark what the source has deleted, and remove what it deleted before the time of --keep."""
+        before = encode_manifest(self._manifest)
+        self._end_deleted_topics(self._current.keys() - listed.keys())
+        for name, generation in self._current.items():
+            if name in listed and generation.topic_id == format_topic_id(listed[name]):
+                starts = [
+                    bounds.starts.get((name, number), 0) for number in range(len(generation.partitions))
+                ]
+                mark_deleted_segments(generation, starts, self._now_ms)
+        if self._options.keep_since_ms is not None:
+            prune(self._manifest, self._options.keep_since_ms)
+        if encode_manifest(self._manifest) != before:
+            self._folder.commit_removals(self._manifest)
 
     # Topics
 
@@ -216,11 +235,11 @@ class BackupRun:
                 raise CommandError(f"partition {key[1]} has no leader that can be read")
         starts = {key[1]: bounds.starts[key] for key in keys}
         ends = {key[1]: bounds.stable[key] for key in keys}
-        certain_ends = {key[1]: bounds.ends.offsets[key] for key in keys if key not in bounds.ends.uncertain}
+        certain_ends = {key[1]: bounds.ends[key] for key in keys if key not in bounds.uncertain}
 
         def copy_into(generation: Generation, ends_previous: str | None = None) -> CopiedTopic:
             self._describe(generation, topic, config)
-            copy = TopicCopy(self._cluster, self._folder, generation)
+            copy = TopicCopy(self._cluster, self._folder, generation, self._streams)
             copy.run(starts, ends, lambda count: show_progress(f"{name}: {count:,} records"))
             return CopiedTopic(generation, copy.record_count, copy.may_lack_keys, ends_previous)
 
@@ -231,8 +250,8 @@ class BackupRun:
             if current.topic_id != format_topic_id(topic) or len(current.partitions) > len(keys):
                 raise HistoryBroken(RECREATED)
             check_same_policy(current, config)
-            check_continuity(current, starts, certain_ends)
-            self._check_files(current)
+            check_continuity(current, starts, certain_ends, self._streams)
+            self._repair(current, starts)
             # This precedes a fresh copy, because only it notices a truncated log, and tombstones may expire meanwhile.
             copied = copy_into(deepcopy(current))
             if self._needs_fresh_copy(current, config):
@@ -243,6 +262,7 @@ class BackupRun:
 
     def _describe(self, generation: Generation, topic: MetadataResponseTopic, config: TopicConfig) -> None:
         generation.saved_ms = self._now_ms
+        generation.is_excluded = False
         # A partition has additional replicas during a reassignment.
         generation.replicas = min(len(each.replica_nodes) for each in topic.partitions)
         generation.overrides = config.overrides
@@ -266,12 +286,28 @@ class BackupRun:
                 raise CommandError(f"partition {number} can be read only up to offset {ends[number]}")
         return replace(current, directory=self._new_directory(), copied_ms=self._now_ms, partitions=[])
 
-    def _check_files(self, generation: Generation) -> None:
+    def _repair(self, generation: Generation, starts: Mapping[int, int]) -> None:
+        """Repair the damaged segments that have records which the source still has, or raise HistoryBroken."""
+        copy = TopicCopy(self._cluster, self._folder, generation, self._streams)
         for number, partition in enumerate(generation.partitions):
             for segment in partition.segments:
+                damage = segment.damage
+                if damage is None or segment.end_offset <= starts[number]:
+                    continue
+                copy.repair(number, segment, self._new_directory())
                 path = self._folder.segment_path(generation, number, segment)
-                if not self._folder.has_segment(path, segment):
-                    raise HistoryBroken(f"{path} is missing or incomplete")
+                if segment.damage is not None:
+                    raise HistoryBroken(f"{path} is damaged")
+                self.notices.append(f"{path} was damaged ({damage}), and was copied again. Check its disk.")
+
+    def _report_damage(self, damaged: Collection[str]) -> None:
+        """Report the newly damaged files that could not be repaired."""
+        for path, generation, segment in self._folder.listed_segments(self._manifest):
+            if path in damaged and segment.damage is not None:
+                self.problems.append(
+                    f"{path} is damaged: {segment.damage}; `pykbroker restore --topic {generation.topic}"
+                    f" --generation {generation.number} --skip-damaged` restores the intact records"
+                )
 
     def _needs_fresh_copy(self, current: Generation, config: TopicConfig) -> bool:
         if not current.retention.is_compacted:
@@ -292,10 +328,10 @@ class BackupRun:
                 f"Topic {name} was saved in part: it is compacted faster than it is copied, so keys may be missing"
             )
         keys = [(name, number) for number in range(len(copied.generation.partitions))]
-        ends = {key: bounds.ends.offsets[key] for key in keys}
+        ends = {key: bounds.ends[key] for key in keys}
         try:
             require_reached(self._cluster, bounds.stable, ends)
-            ReadableEnds(ends, [key for key in keys if key in bounds.ends.uncertain]).require_certain(
+            ReadableEnds(ends, [key for key in keys if key in bounds.uncertain]).require_certain(
                 "records may be missing"
             )
         except CommandError as error:
@@ -308,6 +344,7 @@ class BackupRun:
         stored = self._stored_topics()
         topic_ids = {name: format_topic_id(topic) for name, topic in read_topics(self._cluster).items()}
         generations = self._manifest.generations
+        deleted_groups: set[str] = set()
 
         for name, copied in copies.items():
             generation = copied.generation
@@ -316,7 +353,8 @@ class BackupRun:
                 continue
             if offsets is not None:
                 count = len(generation.partitions)
-                generation.offsets = [each for each in offsets.get(name, ()) if each.partition < count]
+                present = [each for each in offsets.get(name, ()) if each.partition < count]
+                deleted_groups |= replace_offsets(generation, present, self._now_ms)
             previous = self._current.get(name)
             if previous is not None and copied.ends_previous is None:
                 generations.remove(previous)
@@ -332,7 +370,19 @@ class BackupRun:
             self.topic_count += 1
             self.record_count += copied.record_count
 
-        self._check_unlisted(sorted(stored.union(self._current).difference(topic_ids)))
+        if deleted_groups:
+            self.notices.append(
+                f"Offsets of these groups were deleted or have expired: {join_first(sorted(deleted_groups))}."
+                " The backup keeps them for `pykbroker restore --group`."
+            )
+        for name, generation in self._current.items():
+            generation.is_excluded |= is_excluded(name, self._options.excluded_topics)
+        for name, error_code in self._end_deleted_topics(
+            stored.union(self._current).difference(topic_ids)
+        ).items():
+            if not is_excluded(name, self._options.excluded_topics):
+                error = broker_error(error_code, None, f"Topic {name} was not saved")
+                self.problems.append(f"{error}; or leave it out with --exclude-topic")
         generations.sort(key=lambda each: (each.topic, each.number))
 
     def _stored_topics(self) -> set[str]:
@@ -355,20 +405,21 @@ class BackupRun:
                 self.problems.append(f"{message}; or accept that with --without {ACLS}")
         return {name for name in topics if not is_excluded(name, self._options.excluded_topics)}
 
-    def _check_unlisted(self, unlisted: Collection[str]) -> None:
-        """End the generations of the unlisted topics that do not exist, and report those that are hidden from the user."""
+    def _end_deleted_topics(self, unlisted: Collection[str]) -> dict[str, int]:
+        """End the generations of the unlisted topics that do not exist. Return the error codes of the hidden ones."""
+        hidden: dict[str, int] = {}
         if not unlisted:
-            return
-        for name, topic in topic_metadata(self._cluster, unlisted).items():
+            return hidden
+        for name, topic in topic_metadata(self._cluster, sorted(unlisted)).items():
             if topic.error_code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
-                if previous := self._current.get(name):
+                if previous := self._current.pop(name, None):
                     previous.end(DELETED, self._now_ms)
                     self.notices.append(
                         f"Topic {name} was deleted. The backup keeps it as generation {previous.number}."
                     )
-            elif topic.error_code and not is_excluded(name, self._options.excluded_topics):
-                error = broker_error(topic.error_code, None, f"Topic {name} was not saved")
-                self.problems.append(f"{error}; or leave it out with --exclude-topic")
+            elif topic.error_code:
+                hidden[name] = topic.error_code
+        return hidden
 
     def _save_acls_and_quotas(self) -> None:
         acls = self._read_part(ACLS, lambda: read_acls(self._cluster))
@@ -377,29 +428,6 @@ class BackupRun:
         quotas = self._read_part(QUOTAS, lambda: describe_client_quotas(self._cluster, {}, strict=False))
         if quotas is not None:
             self._manifest.quotas = quotas
-
-    def _prune(self) -> None:
-        """Note which segments the source has deleted, and forget what it deleted before the time of --keep."""
-        keep_since_ms = self._options.keep_since_ms
-
-        def has_expired(deleted_ms: int | None) -> bool:
-            return keep_since_ms is not None and deleted_ms is not None and deleted_ms < keep_since_ms
-
-        kept = []
-        for generation in self._manifest.generations:
-            # The oldest record of a compacted topic may be the current value of its key.
-            if generation.retention.is_compacted:
-                kept.append(generation)
-                continue
-            if has_expired(generation.ended_ms):
-                continue
-            kept.append(generation)
-            for partition in generation.partitions:
-                for segment in partition.segments:
-                    if segment.deleted_ms is None and segment.end_offset <= partition.log_start_offset:
-                        segment.deleted_ms = self._now_ms
-                partition.segments = [each for each in partition.segments if not has_expired(each.deleted_ms)]
-        self._manifest.generations = kept
 
 
 def check_same_policy(current: Generation, config: TopicConfig) -> None:

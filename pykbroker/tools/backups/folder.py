@@ -6,13 +6,18 @@
 A run only appends to segments or creates new ones. It syncs them, and then replaces the manifest, which is its commit. It
 deletes files only after that, and only those that the manifest does not list. So whenever a run is killed or finds the
 disk full, the previous manifest still describes a complete backup.
+
+There are two exceptions. An identical copy replaces a damaged segment. And if the disk is too full for a new manifest, the
+files that it would no longer list are deleted first.
 """
 
 from __future__ import annotations
 
+import errno
 import os
 from collections.abc import Iterator, Sequence
 from contextlib import closing, contextmanager
+from typing import NamedTuple
 
 from pykbroker.base.machine.files import TEMP_SUFFIX, DiskFiles
 from pykbroker.tools.backups.manifest import (
@@ -35,6 +40,12 @@ PRIVATE_DIRECTORY_MODE = 0o700
 READ_BYTES = 1024 * 1024
 
 
+class ListedSegment(NamedTuple):
+    path: str
+    generation: Generation
+    segment: Segment
+
+
 class BackupFolder:
     """The files of one backup. Every method may raise OSError."""
 
@@ -55,6 +66,12 @@ class BackupFolder:
             return None
         except InvalidManifest as error:
             raise CommandError(f"{self._manifest_path}: {error}") from None
+
+    def read_complete_manifest(self) -> Manifest:
+        manifest = self.read_manifest()
+        if manifest is None or manifest.saved_ms is None:
+            raise CommandError(f"{self.path} has no complete backup; `pykbroker backup` creates one")
+        return manifest
 
     @contextmanager
     def open_for_run(self) -> Iterator[Manifest]:
@@ -91,6 +108,23 @@ class BackupFolder:
         self._unsynced_directories.clear()
         self._files.atomic_write(self._manifest_path, encode_manifest(manifest))
 
+    def commit_removals(self, manifest: Manifest) -> None:
+        """Commit a manifest that lists no new data, and free the space of what it has dropped."""
+        try:
+            self.commit(manifest)
+        except OSError as error:
+            if error.errno not in (errno.ENOSPC, errno.EDQUOT):
+                raise
+            self._remove_unlisted(manifest)
+            self.commit(manifest)
+        self._remove_unlisted(manifest)
+
+    def listed_segments(self, manifest: Manifest) -> Iterator[ListedSegment]:
+        for generation in manifest.generations:
+            for number, partition in enumerate(generation.partitions):
+                for segment in partition.segments:
+                    yield ListedSegment(self.segment_path(generation, number, segment), generation, segment)
+
     def segment_path(self, generation: Generation, partition: int, segment: Segment) -> str:
         directory = os.path.join(
             self.path, RECORDS, str(generation.directory), f"{generation.topic}-{partition}"
@@ -109,21 +143,36 @@ class BackupFolder:
         segment.size += len(data)
         segment.checksum = crc32c(data, segment.checksum)
 
+    def replace_segment(self, path: str, copy_path: str) -> None:
+        """Replace a damaged or missing file with a copy that this run has written."""
+        self._make_directory(os.path.dirname(path))
+        self._files.rename(copy_path, path)
+        self._unsynced_files.remove(copy_path)
+        self._unsynced_files.add(path)
+        self._unsynced_directories.add(os.path.dirname(path))
+
     def has_segment(self, path: str, segment: Segment) -> bool:
         """Return whether the segment's file exists and is long enough. This does not read it."""
         return os.path.isfile(path) and os.path.getsize(path) >= segment.size
 
-    def verify(self, path: str, segment: Segment) -> None:
-        """Raise CommandError unless the file has the segment's bytes."""
+    def damage_of(self, path: str, segment: Segment) -> str | None:
+        """Read the file, and return why it does not have the segment's bytes, or None if it has them."""
         checksum = 0
         remaining = segment.size
-        with open(path, "rb") as file:
-            while remaining and (data := file.read(min(remaining, READ_BYTES))):
-                checksum = crc32c(data, checksum)
-                remaining -= len(data)
-        if remaining or checksum != segment.checksum:
-            cause = f"its last {remaining:,} bytes are missing" if remaining else "its checksum is wrong"
-            raise CommandError(f"{path} is damaged: {cause}; --exclude-topic restores the other topics")
+        try:
+            with open(path, "rb") as file:
+                while remaining and (data := file.read(min(remaining, READ_BYTES))):
+                    checksum = crc32c(data, checksum)
+                    remaining -= len(data)
+        except FileNotFoundError:
+            return "it does not exist"
+        except OSError as error:
+            if error.errno != errno.EIO:
+                raise
+            return "the disk cannot read it"
+        if remaining:
+            return f"its last {remaining:,} bytes are missing"
+        return None if checksum == segment.checksum else "its checksum is wrong"
 
     def _make_directory(self, path: str) -> None:
         path = os.path.abspath(path)
@@ -135,12 +184,7 @@ class BackupFolder:
 
     def _remove_unlisted(self, manifest: Manifest) -> None:
         """Delete the files and directories below RECORDS, and the ends of segments, that the manifest does not list."""
-        sizes = {
-            self.segment_path(generation, number, segment): segment.size
-            for generation in manifest.generations
-            for number, partition in enumerate(generation.partitions)
-            for segment in partition.segments
-        }
+        sizes = {each.path: each.segment.size for each in self.listed_segments(manifest)}
         for directory, _, names in os.walk(os.path.join(self.path, RECORDS), topdown=False):
             for name in names:
                 path = os.path.join(directory, name)

@@ -12,13 +12,16 @@ import json
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
+from pykbroker.base.text.words import closest_name
 from pykbroker.core.security.acls import AclEntry, ResourcePattern
 from pykbroker.tools.client.acl_requests import Acl
+from pykbroker.tools.client.errors import CommandError
 from pykbroker.tools.client.quota_requests import Entity
 from pykbroker.tools.client.retention import Retention
 from wire.records.batch import crc32c
 
-FORMAT_VERSION = 1
+FORMAT_VERSION = 2
+READABLE_VERSIONS = (1, 2)  # Version 1 only lacks fields that have defaults.
 
 Quota = tuple[Entity, dict[str, float]]
 
@@ -35,6 +38,8 @@ class Segment:
         end_offset: The offset after its last batch.
         checksum: The CRC-32C of the first `size` bytes.
         deleted_ms: When a run first found that the source has deleted all of its records, or None.
+        verified_ms: When a run created it or last verified it.
+        damage: What was wrong with it then, or None.
     """
 
     base_offset: int
@@ -42,6 +47,8 @@ class Segment:
     size: int = 0
     checksum: int = 0
     deleted_ms: int | None = None
+    verified_ms: int = 0
+    damage: str | None = None
 
 
 class LastBatch(NamedTuple):
@@ -64,13 +71,14 @@ class SavedPartition:
 
 
 class SavedOffset(NamedTuple):
-    """A committed offset, or the start offset of a share group."""
+    """A committed offset, or the start offset of a share group. `deleted_ms` is when a run first missed it, or None."""
 
     group: str
     partition: int
     offset: int
     metadata: str = ""
     is_share_group: bool = False
+    deleted_ms: int | None = None
 
 
 @dataclass
@@ -82,8 +90,9 @@ class Generation:
         copied_ms: When those began to be copied.
         saved_ms: When its last run read the end offsets.
         overrides: The topic's own settings.
-        effective: The values of the retention settings, which may be defaults of the source.
+        effective: The values of `source.EFFECTIVE_SETTINGS`, which may be defaults of the source.
         end_reason: Why no further run adds to it, or None. `ended_ms` is when a run noticed that.
+        is_excluded: The last run was told to leave the topic out, so this copy is outdated.
     """
 
     topic: str
@@ -99,6 +108,7 @@ class Generation:
     offsets: list[SavedOffset] = field(default_factory=list)
     end_reason: str | None = None
     ended_ms: int | None = None
+    is_excluded: bool = False
 
     def end(self, reason: str, now_ms: int) -> None:
         self.end_reason = reason
@@ -127,6 +137,15 @@ class Manifest:
     def generations_of(self, topic: str) -> list[Generation]:
         return [each for each in self.generations if each.topic == topic]
 
+    def require_generations(self, topic: str) -> list[Generation]:
+        """Like `generations_of`, but raise CommandError if there are none."""
+        if generations := self.generations_of(topic):
+            return generations
+        closest = closest_name(topic, {each.topic for each in self.generations})
+        raise CommandError(
+            f"the backup has no topic {topic}" + (f"; did you mean {closest}?" if closest else "")
+        )
+
 
 def encode_manifest(manifest: Manifest) -> bytes:
     """Return two lines of JSON. The first has the format version, and the checksum of the second."""
@@ -141,10 +160,10 @@ def decode_manifest(data: bytes) -> Manifest:
     try:
         head = json.loads(first_line)
         version = head["format"]
-        checksum = head["crc32c"] if version == FORMAT_VERSION else None
+        checksum = head["crc32c"] if version in READABLE_VERSIONS else None
     except (ValueError, KeyError, TypeError):
         raise InvalidManifest("it is damaged, or not the manifest of a backup") from None
-    if version != FORMAT_VERSION:
+    if version not in READABLE_VERSIONS:
         raise InvalidManifest(
             f"it has format version {version}; use the pykbroker that wrote it, or a later one"
         )

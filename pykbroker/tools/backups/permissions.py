@@ -12,7 +12,6 @@ from pykbroker.core.security.operations import AclOperation
 from pykbroker.tools.client.acl_requests import is_denied
 from pykbroker.tools.client.cluster import Cluster
 from pykbroker.tools.client.errors import broker_error, require_success
-from pykbroker.tools.client.group_requests import send_to_coordinator
 from wire.errors import ErrorCode
 from wire.messages.describe_groups import DescribeGroupsRequest
 from wire.messages.metadata import MetadataRequest, MetadataRequestTopic
@@ -47,7 +46,7 @@ def require_permissions(
 
     for name in groups:
         describe = DescribeGroupsRequest(groups=[name], include_authorized_operations=True)
-        (group,) = send_to_coordinator(cluster, name, describe, DESCRIBE_GROUPS_VERSIONS).groups
+        (group,) = cluster.send_to_coordinator(name, describe, DESCRIBE_GROUPS_VERSIONS).groups
         subject = f"cannot set the offsets of group {name}"
         require_success(group, subject, "READ")
         if is_denied(AclOperation.READ, group.authorized_operations):

@@ -2,7 +2,9 @@
 
 Records name their schemas by ID, so each schema must keep its ID. The new cluster may already have a registry, and even
 some of the schemas. So the topic is merged and not copied: it gets the versions and the settings that it lacks. A running
-registry reads them like those of another registry.
+registry reads them like those of another registry. The restore of one topic adds only the versions that its records use.
+
+A schema is written after those that it refers to, because Karapace drops one whose references it has not read yet.
 """
 
 from __future__ import annotations
@@ -11,12 +13,13 @@ from collections.abc import Iterable, Iterator
 from hmac import compare_digest
 
 from pykbroker.base.machine.clock import SystemClock
+from pykbroker.tools.backups.restored_records import read_partition
+from pykbroker.tools.backups.source import SCHEMAS, read_offset_ranges
 from pykbroker.tools.client.cluster import Cluster
 from pykbroker.tools.client.errors import CommandError
-from pykbroker.tools.client.record_reader import RecordReader
-from pykbroker.tools.client.topic_lookup import offset_bounds, require_topics
+from pykbroker.tools.client.topic_lookup import require_topics
 from pykbroker.tools.client.topic_requests import topic_exists
-from pykbroker.tools.registry.names import context_of
+from pykbroker.tools.registry.names import context_of, parse_subject
 from pykbroker.tools.registry.records import (
     CONFIG,
     CONTEXT,
@@ -33,8 +36,12 @@ from pykbroker.tools.registry.records import (
     serialize_value,
     settings_record,
 )
-from pykbroker.tools.registry.subjects import HIGHEST_IDS, Subjects
+from pykbroker.tools.registry.subjects import HIGHEST_IDS, Subjects, reference_targets
 from wire.records.record import Record
+
+ID_HEADERS = ("__key_schema_id", "__value_schema_id")
+ID_MAGIC = 0
+GUID_MAGIC = 1
 
 
 def missing_schema_records(cluster: Cluster, saved_records: Iterable[Record]) -> list[Record]:
@@ -45,22 +52,66 @@ def missing_schema_records(cluster: Cluster, saved_records: Iterable[Record]) ->
 
     records = [to_record(each, now_ms) for each in missing_highest_ids(saved, present)]
     records += [to_record(each, now_ms) for each in missing_settings(saved, present)]
-    for subject in saved.names(include_deleted=True):
-        for version in saved.versions(subject, include_deleted=True):
+    return records + missing_versions(saved.versions_in_scope(None), saved, present)
+
+
+def missing_schemas_of_topic(
+    cluster: Cluster, saved_records: Iterable[Record], topic: str, topic_records: Iterable[Record]
+) -> list[Record]:
+    """Like `missing_schema_records`, for only the schemas that a topic's records use."""
+    saved = replay(saved_records)
+    present = replay(read_topic(cluster))
+    versions = list(saved.versions_in_scope(None))
+    # The topic's own registry usually has them all, and then its records need not be decoded.
+    if all(has_same_schema(each, present) for each in versions):
+        return []
+
+    names = schema_names(topic_records)
+    used = [each for each in versions if each.id in names or each.digest in names]
+    # Other subjects can share an ID, or have it for another schema in another context.
+    own = [each for each in used if parse_subject(each.subject).subject in (f"{topic}-key", f"{topic}-value")]
+    own_ids = {each.id for each in own}
+    return missing_versions(own + [each for each in used if each.id not in own_ids], saved, present)
+
+
+def schema_names(records: Iterable[Record]) -> set[int | bytes]:
+    """Return the IDs and the GUIDs that Confluent's serializers have put before keys and values, or into headers."""
+    names: set[int | bytes] = set()
+    for _, _, key, value, headers in records:
+        for data in (key, value):
+            if data and data[0] == ID_MAGIC and len(data) >= 5:
+                names.add(int.from_bytes(data[1:5]))
+        for name, data in headers:
+            if name in ID_HEADERS and data and data[0] == GUID_MAGIC:
+                names.add(data[1:17])
+    return names
+
+
+def missing_versions(versions: Iterable[Version], saved: Subjects, present: Subjects) -> list[Record]:
+    """Return the records for the missing ones of these versions and of their references, in the order of their use."""
+    records = []
+    visited = set()
+    # A version is on the stack twice: to add its references, and then to be written.
+    stack = [(each, False) for each in reversed(list(versions))]
+    while stack:
+        version, is_ready = stack.pop()
+        if is_ready:
             if is_missing(version, present):
                 records.append(to_record(version.to_record(), version.timestamp_ms))
+        elif version.key not in visited:
+            visited.add(version.key)
+            stack.append((version, True))
+            for subject, number in sorted(reference_targets(version)):
+                if (target := saved.version(subject, number, include_deleted=True)) is not None:
+                    stack.append((target, False))
     return records
 
 
 def read_topic(cluster: Cluster) -> Iterator[Record]:
     if not topic_exists(cluster, TOPIC):
         return
-    starts, ends = offset_bounds(cluster, require_topics(cluster, [TOPIC]))
-    if (TOPIC, 0) not in ends or (TOPIC, 0) not in starts:
-        raise CommandError(f"topic {TOPIC} has no leader")
-    reader = RecordReader(cluster, TOPIC, {0: starts[TOPIC, 0]}, {0: ends[TOPIC, 0]}, skips_deleted=True)
-    while reader.unfinished_partitions():
-        yield from (each.record for each in reader.poll())
+    (topic,) = require_topics(cluster, [TOPIC])
+    yield from read_partition(cluster, TOPIC, 0, read_offset_ranges(cluster, topic)[0])
 
 
 def replay(records: Iterable[Record]) -> Subjects:
@@ -71,9 +122,15 @@ def replay(records: Iterable[Record]) -> Subjects:
     return subjects
 
 
-def is_missing(version: Version, present: Subjects) -> bool:
+def has_same_schema(version: Version, present: Subjects) -> bool:
+    """Return whether the version's ID means the same schema in the cluster's registry."""
     holder = present.by_id(version.id, context_of(version.subject))
-    if holder is not None and not compare_digest(holder.content_digest, version.content_digest):
+    return holder is not None and compare_digest(holder.content_digest, version.content_digest)
+
+
+def is_missing(version: Version, present: Subjects) -> bool:
+    is_taken = present.by_id(version.id, context_of(version.subject)) is not None
+    if is_taken and not has_same_schema(version, present):
         raise conflict(f"the schema ID {version.id} of subject {version.subject} belongs to another schema")
     existing = present.version(version.subject, version.version, include_deleted=True)
     if existing is not None and existing.id != version.id:
@@ -116,7 +173,7 @@ def missing_settings(saved: Subjects, present: Subjects) -> Iterator[StoreRecord
 def conflict(what: str) -> CommandError:
     return CommandError(
         f"in this cluster's schema registry, {what}; restore into a cluster with an empty registry,"
-        f" or leave the schemas out with --exclude-topic {TOPIC}"
+        f" or leave the schemas out with --without {SCHEMAS}"
     )
 
 

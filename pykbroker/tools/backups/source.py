@@ -13,28 +13,53 @@ from pykbroker.tools.backups.manifest import SavedOffset
 from pykbroker.tools.client.acl_requests import Acl, describe_acls
 from pykbroker.tools.client.cluster import Cluster
 from pykbroker.tools.client.config_requests import OVERRIDE_SOURCES, TOPIC
-from pykbroker.tools.client.errors import CommandError, broker_error
-from pykbroker.tools.client.group_descriptions import list_all_groups
+from pykbroker.tools.client.errors import BrokerUnavailable, CommandError, broker_error
+from pykbroker.tools.client.group_descriptions import ListedGroup, list_all_groups
 from pykbroker.tools.client.group_offsets import fetch_offsets
 from pykbroker.tools.client.group_requests import SHARE_TYPE
 from pykbroker.tools.client.log_dir_requests import describe_log_dirs, replica_sizes
 from pykbroker.tools.client.retention import RETENTION_SETTINGS
 from pykbroker.tools.client.retention_changes import UNITS_MS
 from pykbroker.tools.client.share_group_requests import start_offsets
-from pykbroker.tools.client.topic_lookup import all_topics, topic_metadata
+from pykbroker.tools.client.topic_lookup import (
+    EARLIEST,
+    LATEST,
+    all_topics,
+    await_leaders,
+    list_offsets,
+    require_leaders,
+    topic_metadata,
+)
 from wire.errors import ErrorCode
 from wire.messages.describe_configs import DescribeConfigsRequest, DescribeConfigsResource
-from wire.messages.metadata import MetadataRequest
 
 if TYPE_CHECKING:
     from wire.messages.describe_configs import DescribeConfigsResourceResult
     from wire.messages.metadata import MetadataResponseTopic
 
 THROTTLES = ("leader.replication.throttled.replicas", "follower.replication.throttled.replicas")
-EFFECTIVE_SETTINGS = (*RETENTION_SETTINGS, "delete.retention.ms")
+MIN_ISR = "min.insync.replicas"
+MAX_MESSAGE_BYTES = "max.message.bytes"
+TIMESTAMP_TYPE = "message.timestamp.type"
+TIMESTAMP_LIMITS = (
+    "message.timestamp.before.max.ms",
+    "message.timestamp.after.max.ms",
+    "message.timestamp.difference.max.ms",  # before Kafka 4.0
+)
+EFFECTIVE_SETTINGS = (
+    *RETENTION_SETTINGS,
+    "delete.retention.ms",
+    "min.compaction.lag.ms",
+    "max.compaction.lag.ms",
+    MAX_MESSAGE_BYTES,
+    MIN_ISR,
+    TIMESTAMP_TYPE,
+    *TIMESTAMP_LIMITS,
+)
+"""The settings that decide which records a topic accepts and keeps. A backup saves them even if they are defaults."""
 TOPICS_PER_REQUEST = 200
 
-GROUPS, ACLS, QUOTAS = PARTS = ("groups", "acls", "quotas")
+GROUPS, ACLS, QUOTAS, SCHEMAS = PARTS = ("groups", "acls", "quotas", "schemas")
 """What --without can leave out."""
 
 
@@ -58,6 +83,17 @@ def is_excluded(topic: str, patterns: Iterable[str]) -> bool:
 
 def read_topics(cluster: Cluster) -> dict[str, MetadataResponseTopic]:
     return {topic.name or "": topic for topic in all_topics(cluster)}
+
+
+def read_offset_ranges(cluster: Cluster, topic: MetadataResponseTopic) -> dict[int, range]:
+    """Return the offsets of each partition. Raise CommandError if one does not get a leader."""
+    bounds = []
+    for time in (EARLIEST, LATEST):
+        offsets = list_offsets(cluster, await_leaders(cluster, [topic]), time)
+        require_leaders([topic], offsets)
+        bounds.append(offsets)
+    starts, ends = bounds
+    return {key[1]: range(starts[key], end) for key, end in ends.items()}
 
 
 def read_stored_topics(cluster: Cluster, node: int) -> set[str]:
@@ -113,28 +149,28 @@ def read_coordinators(cluster: Cluster) -> dict[int, tuple[int, int]]:
     topic = topic_metadata(cluster, [OFFSETS_TOPIC])[OFFSETS_TOPIC]
     for partition in topic.partitions:
         if partition.leader_id < 0:
-            raise CommandError(f"{OFFSETS_TOPIC}-{partition.partition_index} has no leader")
+            raise transient_failure(f"{OFFSETS_TOPIC}-{partition.partition_index} has no leader")
     return {each.partition_index: (each.leader_id, each.leader_epoch) for each in topic.partitions}
 
 
-def unreachable_leaders(cluster: Cluster, topics: Iterable[MetadataResponseTopic]) -> dict[int, CommandError]:
-    """Return the leaders that do not respond. The cluster lists a failed broker until its session has expired."""
-    errors = {}
-    for leader in {each.leader_id for topic in topics for each in topic.partitions if each.leader_id >= 0}:
-        try:
-            cluster.send(MetadataRequest(topics=[]), leader)
-        except CommandError as error:
-            errors[leader] = error
-    return errors
+def transient_failure(message: str) -> BrokerUnavailable:
+    failure = BrokerUnavailable(message)
+    failure.is_transient = True
+    return failure
 
 
 def read_offsets(cluster: Cluster) -> dict[str, list[SavedOffset]]:
     """Return the offsets of all groups, by topic."""
-    coordinators_before = read_coordinators(cluster)
-    groups = list_all_groups(cluster)
-    # A broker lists only the groups that it coordinates at that moment.
-    if coordinators_before and coordinators_before != read_coordinators(cluster):
-        raise CommandError("a group coordinator has changed while the groups were listed")
+
+    def list_groups(_is_retry: bool) -> list[ListedGroup]:
+        coordinators_before = read_coordinators(cluster)
+        groups = list_all_groups(cluster)
+        # A broker lists only the groups that it coordinates at that moment.
+        if coordinators_before and coordinators_before != read_coordinators(cluster):
+            raise transient_failure("a group coordinator has changed while the groups were listed")
+        return groups
+
+    groups = cluster.repeat_read(list_groups)
     share_groups = {each.name for each in groups if SHARE_TYPE in (each.type, each.protocol_type)}
     coordinators = {each.name: each.coordinator for each in groups if each.name not in share_groups}
     commits = fetch_offsets(cluster, coordinators) if coordinators else {}

@@ -14,15 +14,19 @@ offsets, beyond which the log cleaner does not read.
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
+from dataclasses import replace
 
 from pykbroker.base.machine.clock import SystemClock
+from pykbroker.base.text.words import parse_list
 from pykbroker.tools.backups.folder import BackupFolder
 from pykbroker.tools.backups.manifest import Generation, LastBatch, SavedPartition, Segment
+from pykbroker.tools.backups.repartition_topics import StreamsProgress
 from pykbroker.tools.client.cluster import Cluster
 from pykbroker.tools.client.errors import BrokerUnavailable, CommandError
 from pykbroker.tools.client.read_ends import last_stable_offsets
 from pykbroker.tools.client.record_files.segment_files import without_records_before
 from pykbroker.tools.client.record_reader import FetchedBatches, RecordReader, RecordsDeleted
+from pykbroker.tools.client.topic_lookup import await_leaders, current_metadata
 from wire.errors import WireError
 from wire.records.batch import (
     CONTROL_BIT,
@@ -35,7 +39,7 @@ from wire.records.batch import (
 )
 from wire.records.visible import stored_batches_in
 
-SEGMENT_BYTES = 256 * 1024 * 1024
+SEGMENT_BYTES = 64 * 1024 * 1024
 MIN_SEGMENT_BYTES = 1024 * 1024  # A smaller one is not worth closing so that --keep can delete it sooner.
 STALL_MS = 60_000  # The copy fails if no partition advances for this long.
 MAX_PASSES = 10
@@ -46,12 +50,15 @@ class HistoryBroken(CommandError):
 
 
 def check_continuity(
-    generation: Generation, starts: Mapping[int, int], certain_ends: Mapping[int, int]
+    generation: Generation,
+    starts: Mapping[int, int],
+    certain_ends: Mapping[int, int],
+    streams: StreamsProgress,
 ) -> None:
     """Raise HistoryBroken if the log start offsets show a gap, or the high watermarks a truncation."""
     for number, start in starts.items():
         saved_end = generation.partitions[number].end_offset if number < len(generation.partitions) else 0
-        if start > saved_end and can_delete_records(generation):
+        if start > saved_end and is_loss(generation, number, start, streams):
             raise HistoryBroken(describe_gap(number, saved_end, start))
         if certain_ends.get(number, saved_end) < saved_end:
             raise HistoryBroken(
@@ -59,9 +66,11 @@ def check_continuity(
             )
 
 
-def can_delete_records(generation: Generation) -> bool:
-    """Return whether anything but compaction can advance the log start offset."""
-    return "delete" in generation.effective.get("cleanup.policy", "delete")
+def is_loss(generation: Generation, number: int, log_start_offset: int, streams: StreamsProgress) -> bool:
+    """Return whether it matters that records before this log start offset were never saved."""
+    # Only compaction can advance the log start offset of such a topic. An empty policy still allows DeleteRecords.
+    is_only_compacted = set(parse_list(generation.effective.get("cleanup.policy", "delete"))) == {"compact"}
+    return not is_only_compacted and not streams.has_processed(generation.topic, number, log_start_offset)
 
 
 def describe_gap(partition: int, begin: int, end: int) -> str:
@@ -76,13 +85,17 @@ class TopicCopy:
         may_lack_keys: Compaction has removed records during every pass.
     """
 
-    def __init__(self, cluster: Cluster, folder: BackupFolder, generation: Generation) -> None:
+    def __init__(
+        self, cluster: Cluster, folder: BackupFolder, generation: Generation, streams: StreamsProgress
+    ) -> None:
         self.record_count = 0
         self.may_lack_keys = False
         self._offset_count = 0  # Unlike record_count, this includes markers and aborted records.
         self._cluster = cluster
         self._folder = folder
         self._generation = generation
+        self._streams = streams
+        self._segment_bytes = SEGMENT_BYTES
         self._is_new = not generation.partitions
         self._clock = SystemClock()
 
@@ -106,12 +119,30 @@ class TopicCopy:
             ends = self._read_stable_ends()
         self.may_lack_keys = True
 
+    def repair(self, number: int, segment: Segment, directory: int) -> None:
+        """Copy a damaged segment again, by way of an unused directory. It stays damaged unless the copy is identical."""
+        partitions = [SavedPartition(segment.base_offset, segment.base_offset) for _ in range(number + 1)]
+        scratch = replace(self._generation, directory=directory, partitions=partitions)
+        copy = TopicCopy(self._cluster, self._folder, scratch, self._streams)
+        copy._segment_bytes = segment.size
+        try:
+            copy._copy({number: segment.end_offset}, lambda _: None)
+        except RecordsDeleted:
+            return
+
+        copied = [(each.size, each.checksum) for each in partitions[number].segments]
+        if copied == [(segment.size, segment.checksum)]:
+            path = self._folder.segment_path(self._generation, number, segment)
+            self._folder.replace_segment(path, self._folder.segment_path(scratch, number, segment))
+            segment.damage = None
+
     def _count_removed_offsets(self) -> int:
         """Return a number that grows by each offset which the copy has passed without finding a record."""
         return sum(each.end_offset for each in self._generation.partitions) - self._offset_count
 
     def _read_stable_ends(self) -> dict[int, int]:
         keys = [(self._generation.topic, number) for number in range(len(self._generation.partitions))]
+        await_leaders(self._cluster, current_metadata(self._cluster, keys))
         offsets = last_stable_offsets(self._cluster, keys)
         if missing := [key for key in keys if key not in offsets]:
             raise CommandError(f"partition {missing[0][1]} has no leader that can be read")
@@ -134,7 +165,7 @@ class TopicCopy:
         """Continue after records that the source has deleted during the copy, unless that leaves a gap in its history."""
         partition = self._generation.partitions[deleted.partition]
         if deleted.end > partition.end_offset:
-            if not self._is_new and can_delete_records(self._generation):
+            if not self._is_new and is_loss(self._generation, deleted.partition, deleted.end, self._streams):
                 raise HistoryBroken(describe_gap(deleted.partition, partition.end_offset, deleted.end))
             if self._is_new:
                 partition.segments = []
@@ -197,12 +228,27 @@ class TopicCopy:
             raise CommandError(f"partition {number}: cannot decode the records: {error}") from error
 
         if batches:
-            segment = segment_for_append(partition)
+            segment = self._segment_for_append(partition)
             self._folder.append(
                 self._folder.segment_path(self._generation, number, segment), segment, batches
             )
             segment.end_offset = end_offset
         partition.end_offset = max(saved_end, end_offset)
+
+    def _segment_for_append(self, partition: SavedPartition) -> Segment:
+        """Return the last segment, or a new one if that is full or unverified, or the source is deleting its records."""
+        now_ms = self._generation.saved_ms
+        if partition.segments:
+            last = partition.segments[-1]
+            is_intact = last.verified_ms == now_ms and last.damage is None
+            is_deleted = last.end_offset <= partition.log_start_offset
+            is_partly_deleted = (
+                last.base_offset < partition.log_start_offset and last.size >= MIN_SEGMENT_BYTES
+            )
+            if is_intact and last.size < self._segment_bytes and not (is_deleted or is_partly_deleted):
+                return last
+        partition.segments.append(Segment(partition.end_offset, partition.end_offset, verified_ms=now_ms))
+        return partition.segments[-1]
 
     def _confirm(self, number: int, saved: LastBatch, header: BatchHeader) -> None:
         """Raise HistoryBroken unless the log has the saved batch where `header` is, or what compaction left of it."""
@@ -236,18 +282,3 @@ def as_plain_batch(batch: bytes, header: BatchHeader, first_offset: int) -> byte
     if header.base_offset < first_offset:
         return without_records_before(first_offset, batch, header)
     return batch
-
-
-def segment_for_append(partition: SavedPartition) -> Segment:
-    """Return the last segment, or add one if that is full, or if the source has begun to delete its records."""
-    if partition.segments:
-        last = partition.segments[-1]
-        is_partly_deleted = last.base_offset < partition.log_start_offset and last.size >= MIN_SEGMENT_BYTES
-        if (
-            last.size < SEGMENT_BYTES
-            and not is_partly_deleted
-            and last.end_offset > partition.log_start_offset
-        ):
-            return last
-    partition.segments.append(Segment(partition.end_offset, partition.end_offset))
-    return partition.segments[-1]

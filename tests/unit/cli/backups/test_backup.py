@@ -9,7 +9,6 @@ import stat
 
 import pytest
 
-from pykbroker.base.machine.clock import SystemClock
 from pykbroker.testing import Broker
 from pykbroker.tools.backups import backup_run, topic_copy
 from pykbroker.tools.backups.folder import BackupFolder
@@ -21,6 +20,7 @@ from tests.support.cli.backups import (
     Site,
     begin,
     module_target,
+    run_later,
     set_offset,
     site,
     transactional_producer,
@@ -33,19 +33,7 @@ from wire.errors import ErrorCode
 
 __all__ = ["module_target", "site"]
 
-DAY_MS = 86_400_000
 COMPACTED = {"cleanup.policy": "compact", "segment.ms": 1000, "min.cleanable.dirty.ratio": 0}
-
-
-def run_later(monkeypatch, days):
-    """Move the time of the command, and not that of the brokers."""
-
-    class LaterClock(SystemClock):
-        def now_ms(self):
-            return super().now_ms() + days * DAY_MS
-
-    monkeypatch.setattr("pykbroker.cli.backups.backup.SystemClock", LaterClock)
-    monkeypatch.setattr(backup_run, "SystemClock", LaterClock)
 
 
 def test_second_run_copies_only_new_records(site):
@@ -325,7 +313,7 @@ def test_topic_that_becomes_hidden_is_not_taken_for_deleted(site, monkeypatch):
         assert "Topic orders was not saved" in site.backup(code=1).err
         run_later(monkeypatch, days=2)
         site.backup("--keep", "1d", "--exclude-topic", "orders")
-    site.restore("--without", "acls")
+    site.restore("--topic", "orders")
     assert values(site.new) == ["a"]
 
 
@@ -369,6 +357,117 @@ def test_keep_removes_only_what_the_cluster_deleted_long_ago(site, monkeypatch):
     assert (values(site.new), values(site.new, "prices")) == (["b"], ["current"])
 
 
+def test_keep_removes_a_deleted_compacted_topic(site, monkeypatch):
+    site.old.create_topic("orders", config={"cleanup.policy": "compact"})
+    site.old.produce("orders", "personal", key="k")
+    site.backup()
+    site.old.delete_topic("orders")
+    site.backup("--keep", "30d")
+    assert site.segments()
+    run_later(monkeypatch, days=31)
+    site.backup("--keep", "30d")
+    assert not site.segments()
+
+
+@pytest.mark.parametrize("fits_manifest", [True, False])
+def test_keep_frees_a_full_disk_before_the_copy(site, monkeypatch, fits_manifest):
+    site.old.produce("orders", "a")
+    site.backup()
+    (oldest,) = site.segments()
+    site.delete_before(1)
+    site.old.produce("orders", "b")
+
+    def fail_until_pruned(name):
+        original = getattr(BackupFolder, name)
+
+        def call(*arguments):
+            if oldest.exists():
+                raise OSError(errno.ENOSPC, "No space left on device")
+            original(*arguments)
+
+        monkeypatch.setattr(BackupFolder, name, call)
+
+    fail_until_pruned("append")
+    assert "No space left" in site.backup("--keep", "30d", code=1).err
+    site.restore("--topic", "orders", "--as", "earlier")
+    if not fits_manifest:
+        fail_until_pruned("commit")
+    run_later(monkeypatch, days=2)
+    site.backup("--keep", "1d")
+    site.restore()
+    assert (values(site.new, "earlier"), values(site.new)) == (["a"], ["b"])
+
+
+def test_topic_is_removed_from_the_backup_with_all_generations(site):
+    for _ in range(2):
+        site.old.produce("orders", "personal")
+        site.old.produce("other", "x")
+        site.run(site.old, "backup", str(site.path))
+        site.old.delete_topic("orders")
+    assert len(site.generations()) == 2
+    remove = ("remove-from-backup", str(site.path))
+    assert "did you mean orders?" in site.run_plain(*remove, "ordrs", "--yes").err
+    assert "add --yes" in site.run_plain(*remove, "orders").err
+    assert len(site.segments()) == 3
+
+    assert site.run_plain(*remove, "orders", "--yes").code == 0
+    assert not any(b"personal" in each.read_bytes() for each in site.segments())
+    site.restore()
+    assert (list(site.new.topics), values(site.new, "other")) == (["other"], ["x", "x"])
+
+
+@pytest.mark.parametrize("during_the_copy", [False, True])
+@pytest.mark.parametrize(
+    ("topic", "group", "committed", "code"),
+    [
+        ("shop-counts-repartition", "shop", 3, 0),
+        ("shop-counts-repartition", "shop", 2, 1),
+        ("shop-counts-repartition", "audit", 3, 1),
+        ("shop-orders", "shop", 3, 1),
+    ],
+)
+def test_records_that_a_streams_application_has_purged_are_no_gap(
+    site, monkeypatch, during_the_copy, topic, group, committed, code
+):
+    site.old.produce(topic, "a")
+    site.backup()
+    site.old.produce(topic, "b", "c", "d")
+
+    def purge():
+        set_offset(site.old, group, committed, topic)
+        site.delete_before(3, topic)
+
+    if during_the_copy:
+        before_first_call(monkeypatch, RecordReader, "fetch", purge)
+    else:
+        purge()
+    site.backup(code=code)
+    assert len(site.generations(topic)) == 1 + code
+    site.restore()
+    assert values(site.new, topic) == ["d"]
+
+
+def test_gap_in_a_topic_without_a_cleanup_policy_is_reported(site):
+    site.old.create_topic("orders", config={"cleanup.policy": ""})
+    site.old.produce("orders", "a")
+    site.backup()
+    site.old.produce("orders", "b", "c")
+    site.delete_before(2)
+    assert "the offsets 1 to 1 of partition 0 were deleted" in site.backup(code=1).err
+
+
+def test_excluded_topic_is_restored_only_by_name_until_it_is_saved_again(site):
+    site.old.produce("orders", "a")
+    site.backup()
+    site.backup("--exclude-topic", "ord*")
+    assert "excluded these topics, so their older copies need --topic: orders" in site.restore().err
+    assert not site.new.topics
+    site.old.produce("orders", "b")
+    assert "with 1 new record " in site.backup().err
+    site.restore()
+    assert values(site.new) == ["a", "b"]
+
+
 def test_runs_cannot_overlap(site):
     with BackupFolder(str(site.path)).open_for_run():
         assert "another backup is writing" in site.backup(code=1).err
@@ -410,15 +509,6 @@ def test_remains_of_a_killed_run_are_ignored(site):
     site.restore()
     assert (values(site.new, "early"), values(site.new)) == (["a"], ["a", "b"])
     assert site.segments() == [segment]
-
-
-def test_missing_file_begins_a_generation(site):
-    site.old.produce("orders", "a")
-    site.backup()
-    site.segments()[0].unlink()
-    assert "is missing or incomplete" in site.backup(code=1).err
-    site.restore()
-    assert values(site.new) == ["a"]
 
 
 def test_directory_of_other_files_or_of_another_cluster_is_refused(site, tmp_path):

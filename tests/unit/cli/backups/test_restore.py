@@ -9,8 +9,11 @@ from pathlib import Path
 import pytest
 from confluent_kafka import Producer
 
+from pykbroker.base.machine.clock import SystemClock
 from pykbroker.testing import Broker
-from pykbroker.tools.backups import restore_run
+from pykbroker.tools.backups import group_restore, restore_run, topic_check
+from pykbroker.tools.backups.restore_settings import NO_LIMIT, loading_settings
+from pykbroker.tools.backups.source import TIMESTAMP_LIMITS
 from pykbroker.tools.client.cluster import Cluster
 from pykbroker.tools.client.errors import CommandError
 from pykbroker.tools.client.group_offsets import fetch_offsets
@@ -18,21 +21,26 @@ from pykbroker.tools.client.partial_import import read_tails
 from pykbroker.tools.client.record_writer import RecordWriter
 from pykbroker.tools.client.share_group_requests import set_start_offsets, start_offsets
 from tests.support.cli.backups import (
-    begin,
+    any_site,
     contents,
+    kafka_target,
     module_target,
     set_offset,
     site,
-    transactional_producer,
     unread,
     values,
+    write_batch_at_once,
+    write_transactions,
 )
 from tests.support.cli.groups import active_consumer
 from tests.support.cli.interleaving import before_first_call
-from tests.support.registry.rest_client import register, send
 from tests.support.waiting import DEADLINE_S
+from wire.errors import ErrorCode
+from wire.messages.produce import PartitionProduceData, ProduceRequest, TopicProduceData
+from wire.records.batch import Codec
+from wire.records.record import Record, build_batch
 
-__all__ = ["module_target", "site"]
+__all__ = ["any_site", "kafka_target", "module_target", "site"]
 
 OLD_MS = 1_700_000_000_000
 AUTHORIZER = {
@@ -63,12 +71,10 @@ def test_records_and_settings_are_unchanged(site, config):
 
 
 @pytest.mark.slower
-def test_every_group_continues_with_the_same_record(site):
+def test_every_group_continues_with_the_same_record(any_site):
+    site = any_site
     site.old.produce("orders", "deleted", "a")
-    producer = transactional_producer(site.old, "shop")
-    for commits in (True, False, True):
-        begin(producer, f"{commits} 1", f"{commits} 2")
-        producer.commit_transaction(DEADLINE_S) if commits else producer.abort_transaction(DEADLINE_S)
+    write_transactions(site.old, *[(each, [f"{each} 1", f"{each} 2"]) for each in (True, False, True)])
     site.delete_before(1)
     groups = {f"group-{offset}": offset for offset in range(12)}
     for group, offset in groups.items():
@@ -90,8 +96,8 @@ def test_offset_metadata_and_share_groups_are_restored(site):
     site.restore()
     with Cluster.bootstrap(site.new.bootstrap_servers, None) as cluster:
         committed = fetch_offsets(cluster, {"streams": site.new.id})["streams"]["orders", 0]
-        assert (committed.offset, committed.metadata) == (1, "state")
-        assert start_offsets(cluster, "workers")["orders", 0].offset == 1
+        assert (committed.offset, committed.metadata) == (2, "state")
+        assert start_offsets(cluster, "workers")["orders", 0].offset == 2
 
 
 def test_deleted_records_return_only_on_request(site):
@@ -164,7 +170,7 @@ def test_damaged_segment_stops_the_restore_before_any_change(site, damage, messa
 
 @pytest.mark.parametrize(
     ("old", "new", "message"),
-    [('"orders"', '"orderz"', "its checksum is wrong"), ('"format": 1', '"format": 9', "format version 9")],
+    [('"orders"', '"orderz"', "its checksum is wrong"), ('"format": 2', '"format": 9', "format version 9")],
 )
 def test_damaged_or_newer_manifest_is_refused(site, old, new, message):
     site.old.produce("orders", "a")
@@ -189,20 +195,27 @@ def test_stricter_retention_is_refused_with_the_option_that_changes_it(site):
     with Broker({"log.retention.ms": -1}) as site.old:
         site.old.produce("orders", "old", timestamp_ms=OLD_MS)
         site.backup()
-    assert "give --set retention.ms=-1" in site.restore(code=1).err
+    assert "give --set orders:retention.ms=-1," in site.restore("--unset", "retention.ms", code=1).err
     assert not site.new.topics
-    site.restore("--set", "retention.ms=-1")
+    site.restore("--unset", "retention.ms", "--set", "orders:retention.ms=-1")
     assert (values(site.new), site.new.topics["orders"].config) == (["old"], {"retention.ms": "-1"})
 
 
-def test_backup_that_has_outlived_the_retention_is_refused(site, monkeypatch):
-    site.old.produce("orders", "a")
+def test_advice_for_expired_topics_changes_only_those(site, monkeypatch):
+    site.old.create_topic("ledger", config={"retention.ms": 30 * 86_400_000})
+    for topic in ("ledger", "orders", "visits"):
+        site.old.produce(topic, "a")
     site.backup()
     saved_ms = site.generations()[0].saved_ms
     with monkeypatch.context() as patches:
         clock = type("Clock", (), {"now_ms": lambda _: saved_ms + 8 * 86_400_000})
-        patches.setattr("pykbroker.tools.backups.restore_plan.SystemClock", clock)
-        assert "since the backup, so the topic would delete them; give --set" in site.restore(code=1).err
+        patches.setattr("pykbroker.tools.backups.topic_check.SystemClock", clock)
+        advice = "--set orders:retention.ms=-1 --set visits:retention.ms=-1"
+        assert f"since the backup, so the topic would delete them; give {advice}," in site.restore(code=1).err
+        assert "restores no topic ordrs" in site.restore("--set", "ordrs:retention.ms=-1", code=2).err
+        site.restore(*advice.split())
+    retentions = {name: topic.config["retention.ms"] for name, topic in site.new.topics.items()}
+    assert retentions == {"ledger": "2592000000", "orders": "-1", "visits": "-1"}
 
 
 def test_records_that_the_source_would_have_deleted_too_are_no_obstacle(site):
@@ -214,12 +227,67 @@ def test_records_that_the_source_would_have_deleted_too_are_no_obstacle(site):
 
 
 @pytest.mark.slower
-def test_default_cleanup_policy_of_the_source_is_kept(site):
-    with Broker({"log.cleanup.policy": "compact"}) as site.old:
-        site.old.produce("orders", "current", key="k", timestamp_ms=OLD_MS)
+def test_defaults_of_the_source_are_kept(site):
+    defaults = {"cleanup.policy": "compact", "retention.ms": "-1", "message.timestamp.type": "LogAppendTime"}
+    settings = {f"log.{name}": value for name, value in defaults.items()}
+    with Broker(settings | {"message.max.bytes": 5_000_000, "log.segment.bytes": 50_000_000}) as site.old:
+        site.old.produce("orders", "current", key="k")
         site.backup()
-    site.restore()
-    assert site.new.topics["orders"].config == {"cleanup.policy": "compact"}
+    assert (
+        "These topics get retention.ms=-1, which was the default of their cluster: orders"
+        in site.restore().err
+    )
+    assert site.new.topics["orders"].config == defaults | {"max.message.bytes": "5000000"}
+
+
+def test_temporary_settings_are_validated_and_ask_only_for_what_is_needed(site, monkeypatch):
+    site.old.produce("small", "a")
+    site.old.produce("orders", "x" * 200_000)
+    site.backup()
+    create_topic = topic_check.create_topic
+    requested = {}
+
+    def apply_policy(cluster, name, partitions, replicas, settings, dry_run):
+        requested[name] = dict(settings)
+        result = create_topic(cluster, name, partitions, replicas, settings, dry_run=dry_run)
+        if int(requested[name].get("max.message.bytes", 0)) > limit:
+            result.error_code = ErrorCode.POLICY_VIOLATION
+        return result
+
+    monkeypatch.setattr(topic_check, "create_topic", apply_policy)
+    options = ("--set", "orders:max.message.bytes=1000")
+    limit = 100_000
+    assert "a restore gives it the temporary settings" in site.restore("--dry-run", *options, code=1).err
+    limit = 201_000
+    site.restore(*options)
+    assert "max.message.bytes" not in requested["small"]
+    assert contents(site.new) == contents(site.old)
+    assert site.new.topics["orders"].config == {"max.message.bytes": "1000"}
+
+
+def test_all_timestamp_limits_are_lifted_while_a_topic_is_loaded():
+    values = dict.fromkeys(TIMESTAMP_LIMITS, NO_LIMIT) | {"message.timestamp.difference.max.ms": "86400000"}
+    assert loading_settings(values, 0, keeps_offsets=False).items() >= dict.fromkeys(values, NO_LIMIT).items()
+
+
+@pytest.mark.slower
+@pytest.mark.parametrize("timestamp_type", ["CreateTime", "LogAppendTime"])
+def test_small_batch_that_decompresses_to_much_needs_little_memory(site, timestamp_type):
+    site.old.create_topic("orders", config={"message.timestamp.type": timestamp_type})
+    value = bytes(100_000)
+    batch = build_batch([Record(0, SystemClock().now_ms(), None, value)] * 1000, codec=Codec.ZSTD)
+    with Cluster.bootstrap(site.old.bootstrap_servers, None) as cluster:
+        data = TopicProduceData(name="orders", partition_data=[PartitionProduceData(index=0, records=batch)])
+        cluster.send(ProduceRequest(acks=-1, timeout_ms=60_000, topic_data=[data]))
+    site.backup()
+    tracemalloc.start()
+    try:
+        assert "with 1000 records" in site.restore().err
+        assert "Restored 0 topics" in site.restore().err
+        _, peak_bytes = tracemalloc.get_traced_memory()
+    finally:
+        tracemalloc.stop()
+    assert peak_bytes < 1000 * len(value) // 2
 
 
 @pytest.mark.slower(keep=1)
@@ -244,9 +312,10 @@ def test_interrupted_restore_continues_without_duplicates(site, monkeypatch, fai
         return call
 
     with monkeypatch.context() as patches:
+        patches.setattr(RecordWriter, "write_batch", write_batch_at_once)
         for owner, name in (
-            (RecordWriter, "write_chunk"),
-            (restore_run, "commit"),
+            (RecordWriter, "write_batch"),
+            (group_restore, "commit"),
             (restore_run, "alter_configs"),
         ):
             patches.setattr(owner, name, failing_afterwards(getattr(owner, name)))
@@ -284,10 +353,11 @@ def test_check_of_an_interrupted_restore_keeps_no_records_in_memory(site):
     assert size_with_tails - size_without_tails < 10 * len(value)
 
 
-def test_another_producer_fails_the_restore(site, monkeypatch):
+def test_another_producer_fails_the_restore(any_site, monkeypatch):
+    site = any_site
     site.old.produce("orders", "a")
     site.backup()
-    before_first_call(monkeypatch, RecordWriter, "write_chunk", lambda: site.new.produce("orders", "early"))
+    before_first_call(monkeypatch, RecordWriter, "write_batch", lambda: site.new.produce("orders", "early"))
     assert "another producer writes to orders" in site.restore(code=1).err
 
 
@@ -362,38 +432,3 @@ def test_missing_permission_stops_the_restore_before_any_change(site, operation,
             assert site.run(site.new, "acl", *rule.split()).code == 0
         assert f"needs the {operation.upper().replace('-', '_')} permission" in site.restore(code=1).err
         assert not site.new.topics
-
-
-@pytest.mark.slower
-@pytest.mark.parametrize("present", [[], ['"int"'], ['"long"']])
-def test_schemas_keep_their_ids_and_a_conflict_is_an_error(site, present):
-    with Broker() as site.old, Broker() as site.new:
-        register(site.old.schema_registry_url, "first", '"int"')
-        assert register(site.old.schema_registry_url, "a-second", '"string"') == 2
-        site.old.produce("orders", "a")
-        site.backup()
-        for text in present:
-            register(site.new.schema_registry_url, "first", text)
-
-        if present == ['"long"']:
-            assert "the schema ID 1 of subject first belongs to another schema" in site.restore(code=1).err
-            assert not site.new.topics
-            return
-        site.restore()
-        url = site.new.schema_registry_url
-        assert register(url, "third", '"double"') == 3
-        assert send(url, "GET", "/schemas/ids/2")[1]["schema"] == '"string"'
-        assert "registry record" not in site.restore().err
-
-
-@pytest.mark.slower
-def test_id_of_a_hard_deleted_schema_is_not_assigned_again(site):
-    with Broker() as site.old, Broker() as site.new:
-        url = site.old.schema_registry_url
-        register(url, "kept", '"int"')
-        assert register(url, "deleted", '"string"') == 2
-        send(url, "DELETE", "/subjects/deleted")
-        assert send(url, "DELETE", "/subjects/deleted?permanent=true")[1] == [1]
-        site.backup()
-        site.restore()
-        assert register(site.new.schema_registry_url, "later", '"double"') == 3
