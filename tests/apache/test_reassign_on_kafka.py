@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from pykbroker.cli.reassigning import mover
+from pykbroker.tools.reassignment import mover
 from pykbroker_conformance.reference.cluster import KafkaCluster
 from tests.support.cli.fixtures import run_plain
 from tests.support.cli.reassigning import Operator, small_topics

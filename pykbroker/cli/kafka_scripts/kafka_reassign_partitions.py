@@ -13,11 +13,11 @@ from pykbroker.cli.kafka_scripts.json_files import read_rows
 from pykbroker.cli.kafka_scripts.log_dir_moves import Replica
 from pykbroker.cli.kafka_scripts.script import script
 from pykbroker.cli.reassigning.reassign import parse_broker_ids
-from pykbroker.cli.reassigning.replica_placement import place_replicas
-from pykbroker.cli.reassigning.snapshot import read_snapshot
 from pykbroker.tools.client import TopicPartition, reassignment_requests
 from pykbroker.tools.client.errors import CommandError
 from pykbroker.tools.client.topic_lookup import all_topics, partitions_by_key, require_topics
+from pykbroker.tools.reassignment.replica_placement import place_replicas
+from pykbroker.tools.reassignment.snapshot import read_snapshot
 
 if TYPE_CHECKING:
     from pykbroker.tools.client.reassignment_requests import PartitionReassignment

@@ -6,7 +6,6 @@ The rate is a broker setting. Topic settings list the replicas that it applies t
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
-from typing import NamedTuple
 
 from pykbroker.cli.common.client_options import Cluster
 from pykbroker.cli.common.tables import print_lines
@@ -14,20 +13,9 @@ from pykbroker.tools.client import TopicPartition
 from pykbroker.tools.client.config_requests import BROKER, TOPIC, alter_configs
 from pykbroker.tools.client.reassignment_requests import PartitionReassignment
 from pykbroker.tools.client.topic_lookup import group_by_topic
+from pykbroker.tools.reassignment.throttle import REPLICATION_RATE_CONFIGS, THROTTLED_REPLICAS_CONFIGS, Move
 
-REPLICATION_RATE_CONFIGS = "leader.replication.throttled.rate", "follower.replication.throttled.rate"
 LOG_DIR_RATE_CONFIG = "replica.alter.log.dirs.io.max.bytes.per.second"
-THROTTLED_REPLICAS_CONFIGS = (
-    "leader.replication.throttled.replicas",
-    "follower.replication.throttled.replicas",
-)
-
-
-class Move(NamedTuple):
-    """The brokers that have a partition, and those that will receive it."""
-
-    sources: frozenset[int]
-    destinations: frozenset[int]
 
 
 def plan_moves(

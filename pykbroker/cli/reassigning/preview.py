@@ -8,11 +8,11 @@ from collections.abc import Sequence
 
 from pykbroker.base.text.words import format_bytes, pluralize
 from pykbroker.cli.common.tables import print_rows
-from pykbroker.cli.reassigning.plans import how_to_uncordon
-from pykbroker.cli.reassigning.replica_placement import Assignment
-from pykbroker.cli.reassigning.snapshot import Disks, Snapshot
 from pykbroker.tools.client.errors import CommandError, print_notice
 from pykbroker.tools.client.log_dir_requests import LogDirs, replica_sizes, usable_log_dirs
+from pykbroker.tools.reassignment.plans import how_to_uncordon
+from pykbroker.tools.reassignment.replica_placement import Assignment
+from pykbroker.tools.reassignment.snapshot import Disks, Snapshot
 
 MAX_PERCENT_OF_FREE_SPACE = 90
 """The rest is left for the records that producers write during the copy."""

@@ -8,28 +8,29 @@ from pykbroker.base.text.words import parse_list
 from pykbroker.cli.common.client_options import CLUSTER, OUTPUT, Cluster
 from pykbroker.cli.common.command_tree import command_group
 from pykbroker.cli.common.options import argument, flag, option
+from pykbroker.cli.common.progress import Progress
 from pykbroker.cli.common.tables import print_line, print_lines, print_rows
-from pykbroker.cli.reassigning import apache_kafka, plans
-from pykbroker.cli.reassigning.delays import format_partitions
-from pykbroker.cli.reassigning.mover import Mover, require_done, unfinished_moves
 from pykbroker.cli.reassigning.preview import (
     print_moves,
     print_preview,
     require_free_space,
     require_uncordoned_destinations,
 )
-from pykbroker.cli.reassigning.replica_placement import Assignment
-from pykbroker.cli.reassigning.snapshot import (
+from pykbroker.tools.client import TopicPartition, reassignment_requests
+from pykbroker.tools.client.config_requests import BROKER, alter_configs, describe_configs
+from pykbroker.tools.client.errors import CommandError, print_notice
+from pykbroker.tools.client.topic_lookup import require_topics
+from pykbroker.tools.reassignment import apache_kafka, plans
+from pykbroker.tools.reassignment.delays import format_partitions
+from pykbroker.tools.reassignment.mover import Mover, require_done, unfinished_moves
+from pykbroker.tools.reassignment.replica_placement import Assignment
+from pykbroker.tools.reassignment.snapshot import (
     Disks,
     Snapshot,
     read_whole_cluster,
     read_with_disks,
 )
-from pykbroker.cli.reassigning.throttle import Throttle
-from pykbroker.tools.client import TopicPartition, reassignment_requests
-from pykbroker.tools.client.config_requests import BROKER, alter_configs, describe_configs
-from pykbroker.tools.client.errors import CommandError, print_notice
-from pykbroker.tools.client.topic_lookup import require_topics
+from pykbroker.tools.reassignment.throttle import Throttle
 from wire.messages.unregister_broker import UnregisterBrokerRequest
 
 CORDON_SETTING = "cordoned.log.dirs"
@@ -77,7 +78,7 @@ def balance(
     has_moves = show_plan(cluster, snapshot, disks, plan, throttle, output)
     undone = []
     if execute:
-        undone = Mover(cluster, snapshot, disks, plan, throttle).run()
+        undone = Mover(cluster, snapshot, disks, plan, throttle, Progress(in_logs=True)).run()
     elif has_moves:
         print_notice(NOTHING_CHANGED)
     plans.require_leaders(snapshot, list(snapshot.partitions))
@@ -108,7 +109,7 @@ def drain(
         for broker in drained:
             if broker in snapshot.brokers and broker not in disks.cordoned:
                 cordon(cluster, broker)
-        undone = Mover(cluster, snapshot, disks, plan, throttle).run()
+        undone = Mover(cluster, snapshot, disks, plan, throttle, Progress(in_logs=True)).run()
         snapshot, disks = read_whole_cluster(cluster)
     elif has_moves:
         print_notice(NOTHING_CHANGED)
@@ -222,12 +223,14 @@ def move(
     if not execute:
         result = NOTHING_CHANGED
     elif throttle is not None:
-        undone = Mover(cluster, snapshot, disks, plan, throttle).run()
+        undone = Mover(cluster, snapshot, disks, plan, throttle, Progress(in_logs=True)).run()
     elif wait:
         # Scripts rely on the brokers to complete every move, even if the wait is interrupted.
-        undone = Mover(cluster, snapshot, disks, moves, rate=None, is_paced=False).run()
+        undone = Mover(
+            cluster, snapshot, disks, moves, rate=None, line=Progress(in_logs=True), is_paced=False
+        ).run()
     else:
-        Mover(cluster, snapshot, disks, moves, rate=None, is_paced=False).start()
+        Mover(cluster, snapshot, disks, moves, rate=None, line=Progress(in_logs=True), is_paced=False).start()
         result = "The reassignment has started; `pykbroker reassign list` shows its progress."
     require_topics(cluster, topics)  # The mover skips a topic that was deleted meanwhile.
     plans.require_leaders(snapshot, snapshot.partitions_of(names))

@@ -5,10 +5,10 @@ from __future__ import annotations
 import pytest
 
 from pykbroker.cli.common.progress import Progress
-from pykbroker.cli.reassigning import apache_kafka, delays, election, mover, snapshot
 from pykbroker.testing import Cluster
 from pykbroker.tools.client.config_requests import BROKER, TOPIC, alter_configs
 from pykbroker.tools.client.reassignment_requests import list_reassignments
+from pykbroker.tools.reassignment import apache_kafka, delays, election, mover, snapshot
 from tests.support.cli.reassigning import ALTER_REASSIGNMENTS, Operator, small_topics
 from tests.support.waiting import eventually
 from wire.messages.describe_log_dirs import DescribeLogDirsResult
@@ -291,7 +291,7 @@ def test_leader_that_cannot_be_elected_fails_the_command_at_its_end(operator, cl
 
 def test_broker_that_keeps_its_throttle_rate_fails_the_command(operator, cluster, monkeypatch):
     operator.create({"orders": [[2, 0]]})
-    monkeypatch.setattr("pykbroker.cli.reassigning.throttle.RETRY_TIMEOUT_MS", 200)
+    monkeypatch.setattr("pykbroker.tools.reassignment.throttle.RETRY_TIMEOUT_MS", 200)
     kills = []
 
     def kill_the_drained_broker():

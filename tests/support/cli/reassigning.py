@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections import Counter
 
-from pykbroker.cli.reassigning.snapshot import read_snapshot_once
 from pykbroker.tools.client import reassignment_requests
 from pykbroker.tools.client.cluster import Cluster
 from pykbroker.tools.client.config_requests import BROKER, TOPIC, describe_configs
+from pykbroker.tools.reassignment.snapshot import read_snapshot_once
 from tests.support.waiting import eventually
 from wire.messages.create_topics import CreatableReplicaAssignment, CreatableTopic, CreateTopicsRequest
 

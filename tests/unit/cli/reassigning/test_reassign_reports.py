@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import pytest
 
-from pykbroker.cli.reassigning.copy_monitor import STALL_MS, CopyMonitor
-from pykbroker.cli.reassigning.delays import REPEAT_REPORT_MS, REPORT_AFTER_MS, Delays
-from pykbroker.cli.reassigning.plans import plan_balance, plan_drain, plan_move
 from pykbroker.cli.reassigning.preview import require_free_space
-from pykbroker.cli.reassigning.snapshot import Disks, PartitionState, Snapshot
 from pykbroker.tools.client.errors import CommandError
+from pykbroker.tools.reassignment.copy_monitor import STALL_MS, CopyMonitor
+from pykbroker.tools.reassignment.delays import REPEAT_REPORT_MS, REPORT_AFTER_MS, Delays
+from pykbroker.tools.reassignment.plans import plan_balance, plan_drain, plan_move
+from pykbroker.tools.reassignment.snapshot import Disks, PartitionState, Snapshot
 from wire.errors import ErrorCode
 from wire.messages.describe_log_dirs import (
     DescribeLogDirsPartition,

@@ -9,9 +9,9 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from pykbroker.cli.reassigning import balancer
-from pykbroker.cli.reassigning.replica_placement import place_replicas, replace_brokers
 from pykbroker.tools.client.errors import CommandError
+from pykbroker.tools.reassignment import balancer
+from pykbroker.tools.reassignment.replica_placement import place_replicas, replace_brokers
 from tests.support.seeds import seeded_random
 
 

@@ -29,24 +29,22 @@ from itertools import islice
 from pykbroker.base.machine import system
 from pykbroker.base.machine.clock import SystemClock
 from pykbroker.base.text.words import pluralize
-from pykbroker.cli.common.progress import Progress
-from pykbroker.cli.kafka_scripts.reassignment_throttles import Move
-from pykbroker.cli.reassigning.copy_monitor import CopyMonitor
-from pykbroker.cli.reassigning.delays import REPORT_AFTER_MS, Delays, format_partitions
-from pykbroker.cli.reassigning.election import PreferredElection
-from pykbroker.cli.reassigning.replica_placement import Assignment
-from pykbroker.cli.reassigning.snapshot import (
+from pykbroker.tools.client import TopicPartition, reassignment_requests
+from pykbroker.tools.client.cluster import Cluster
+from pykbroker.tools.client.errors import BrokerUnavailable, CommandError
+from pykbroker.tools.client.retries import BRIEF
+from pykbroker.tools.reassignment.copy_monitor import CopyMonitor
+from pykbroker.tools.reassignment.delays import REPORT_AFTER_MS, Delays, StatusLine, format_partitions
+from pykbroker.tools.reassignment.election import PreferredElection
+from pykbroker.tools.reassignment.replica_placement import Assignment
+from pykbroker.tools.reassignment.snapshot import (
     Disks,
     PartitionState,
     Snapshot,
     read_partitions,
     read_reachable_disks,
 )
-from pykbroker.cli.reassigning.throttle import Throttle
-from pykbroker.tools.client import TopicPartition, reassignment_requests
-from pykbroker.tools.client.cluster import Cluster
-from pykbroker.tools.client.errors import BrokerUnavailable, CommandError
-from pykbroker.tools.client.retries import BRIEF
+from pykbroker.tools.reassignment.throttle import Move, Throttle
 
 MAX_IN_FLIGHT = 50
 STEP_INTERVAL_S = 0.1
@@ -73,6 +71,7 @@ class Mover:
         disks: Disks,
         plan: Assignment,
         rate: int | None,
+        line: StatusLine,
         is_paced: bool = True,
     ) -> None:
         self._cluster = cluster
@@ -81,7 +80,7 @@ class Mover:
         self._is_paced = is_paced
         self._slots = MAX_IN_FLIGHT if is_paced else len(plan)
         self._clock = SystemClock()
-        self._line = Progress(in_logs=True)
+        self._line = line
         self._delays = Delays(self._line.notice)
 
         states = {partition: snapshot.partitions[partition] for partition in unfinished_moves(snapshot, plan)}

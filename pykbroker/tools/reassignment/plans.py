@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 
 from pykbroker.base.text.words import pluralize
-from pykbroker.cli.reassigning.replica_placement import Assignment, place_replicas, replace_brokers
-from pykbroker.cli.reassigning.snapshot import Disks, Snapshot
 from pykbroker.tools.client import TopicPartition
 from pykbroker.tools.client.errors import CommandError, print_notice
+from pykbroker.tools.reassignment.replica_placement import Assignment, place_replicas, replace_brokers
+from pykbroker.tools.reassignment.snapshot import Disks, Snapshot
 
 
 def plan_move(

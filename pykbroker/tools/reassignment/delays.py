@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping
+from typing import Protocol
 
 from pykbroker.base.text.words import join_first
 from pykbroker.tools.client import TopicPartition
@@ -14,6 +15,18 @@ REPEAT_REPORT_MS = 60_000
 
 Causes = Mapping[TopicPartition, str | None]
 """Why each partition is waiting, or None if it is not."""
+
+
+class StatusLine(Protocol):
+    """Shows progress in a line that is replaced, and erased on exit. Notices stay."""
+
+    def update(self, text: str) -> None: ...
+
+    def notice(self, text: str) -> None: ...
+
+    def __enter__(self) -> object: ...
+
+    def __exit__(self, *_: object) -> None: ...
 
 
 class Delays:

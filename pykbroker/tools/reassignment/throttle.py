@@ -21,15 +21,11 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from typing import NamedTuple
 
 from pykbroker.base.text.words import parse_list
-from pykbroker.cli.kafka_scripts.reassignment_throttles import (
-    REPLICATION_RATE_CONFIGS,
-    THROTTLED_REPLICAS_CONFIGS,
-    Move,
-)
 from pykbroker.tools.client import TopicPartition, reassignment_requests
-from pykbroker.tools.client.cluster import Cluster, attempts
+from pykbroker.tools.client.cluster import Cluster
 from pykbroker.tools.client.config_requests import (
     BROKER,
     Config,
@@ -39,16 +35,27 @@ from pykbroker.tools.client.config_requests import (
     describe_topic_configs,
 )
 from pykbroker.tools.client.errors import BrokerUnavailable, CommandError
-from pykbroker.tools.client.retries import RETRY_TIMEOUT_MS
+from pykbroker.tools.client.retries import RETRY_TIMEOUT_MS, polls
 from pykbroker.tools.client.topic_lookup import all_topics
-from wire.messages.metadata import MetadataRequest
 
+REPLICATION_RATE_CONFIGS = "leader.replication.throttled.rate", "follower.replication.throttled.rate"
+THROTTLED_REPLICAS_CONFIGS = (
+    "leader.replication.throttled.replicas",
+    "follower.replication.throttled.replicas",
+)
 RECEIPT_OFFSET = 1_000_000_000
 LEADER_LIST, FOLLOWER_LIST = THROTTLED_REPLICAS_CONFIGS
 PER_BROKER_SOURCE = 2
 
 Replica = tuple[int, int]
 """A partition's index and a broker, in the list of one topic."""
+
+
+class Move(NamedTuple):
+    """The brokers that have a partition, and those that will receive it."""
+
+    sources: frozenset[int]
+    destinations: frozenset[int]
 
 
 class Throttle:
@@ -117,8 +124,8 @@ class Throttle:
         return [topic.name or "" for topic in all_topics(self._cluster)]
 
     def _remove_rates(self) -> None:
-        for _ in attempts(RETRY_TIMEOUT_MS):
-            self._cluster.metadata(MetadataRequest(topics=[]))
+        for _ in polls(RETRY_TIMEOUT_MS):
+            self._cluster.refresh()
             down = self._limited_brokers.difference(self._cluster.nodes())
             if not down:
                 break
@@ -136,7 +143,7 @@ class Throttle:
         of_other_runs = reassignment_requests.list_reassignments(self._cluster).keys() - self._partitions
         is_used_by_others = False
         # Repeat until the broker shows the change, so that the next one does not start from an outdated list.
-        for _ in attempts():
+        for _ in polls():
             changes: dict[str, dict[str, str | None]] = {}
             for topic, lists in describe_topic_configs(
                 self._cluster, topics, THROTTLED_REPLICAS_CONFIGS
@@ -156,7 +163,7 @@ class Throttle:
 
     def _set_rates(self, broker: int, rate: int | None) -> None:
         """Limit the broker to a rate or, with None, restore the rates that it had before."""
-        for _ in attempts():
+        for _ in polls():
             configs = {each.name: each for each in describe_configs(self._cluster, BROKER, str(broker))}
             changes: dict[str, str | None] = {}
             for name in REPLICATION_RATE_CONFIGS:

@@ -6,12 +6,11 @@ from collections.abc import Iterable
 
 from pykbroker.base.machine.clock import SystemClock
 from pykbroker.base.text.words import pluralize
-from pykbroker.cli.common.progress import Progress
-from pykbroker.cli.reassigning.delays import Delays
-from pykbroker.cli.reassigning.snapshot import read_partitions
 from pykbroker.tools.client import TopicPartition, reassignment_requests
 from pykbroker.tools.client.cluster import Cluster
 from pykbroker.tools.client.retries import RETRY_TIMEOUT_MS
+from pykbroker.tools.reassignment.delays import Delays, StatusLine
+from pykbroker.tools.reassignment.snapshot import read_partitions
 
 BATCH_SIZE = 50
 
@@ -26,7 +25,7 @@ class PreferredElection:
         pending: The partitions that do not have their preferred leader yet.
     """
 
-    def __init__(self, cluster: Cluster, partitions: Iterable[TopicPartition], line: Progress) -> None:
+    def __init__(self, cluster: Cluster, partitions: Iterable[TopicPartition], line: StatusLine) -> None:
         self._cluster = cluster
         self.pending = list(partitions)
         self._line = line

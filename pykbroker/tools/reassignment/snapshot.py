@@ -7,10 +7,10 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, NamedTuple
 
 from pykbroker.tools.client import TopicPartition, reassignment_requests
-from pykbroker.tools.client.cluster import Cluster, attempts
+from pykbroker.tools.client.cluster import Cluster
 from pykbroker.tools.client.errors import BrokerUnavailable, CommandError, broker_error
 from pykbroker.tools.client.log_dir_requests import LogDirs, describe_log_dirs, is_cordoned, replica_sizes
-from pykbroker.tools.client.retries import BRIEF
+from pykbroker.tools.client.retries import BRIEF, polls
 from pykbroker.tools.client.topic_lookup import partitions_by_key, topic_metadata
 from wire.errors import ErrorCode
 from wire.messages.metadata import MetadataRequest
@@ -114,7 +114,7 @@ def read_snapshot(cluster: Cluster) -> Snapshot:
     like one long list. A plan would keep that replication factor.
     """
     previous = None
-    for _ in attempts():
+    for _ in polls():
         snapshot = read_snapshot_once(cluster)
         factors = {partition: len(state.replicas) for partition, state in snapshot.partitions.items()}
         if previous is not None and all(

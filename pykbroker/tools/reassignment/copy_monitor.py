@@ -11,10 +11,10 @@ from collections.abc import Mapping
 from typing import NamedTuple
 
 from pykbroker.base.text.words import format_bytes
-from pykbroker.cli.reassigning.replica_placement import Assignment
-from pykbroker.cli.reassigning.snapshot import Disks, PartitionState
 from pykbroker.tools.client import TopicPartition
 from pykbroker.tools.client.log_dir_requests import replica_sizes
+from pykbroker.tools.reassignment.replica_placement import Assignment
+from pykbroker.tools.reassignment.snapshot import Disks, PartitionState
 
 RATE_WINDOW_MS = 30_000
 MIN_SAMPLE_MS = 5000

@@ -8,14 +8,14 @@ from collections import defaultdict
 from pykbroker.base.machine import system
 from pykbroker.base.machine.clock import SystemClock
 from pykbroker.base.text.words import format_bytes
-from pykbroker.cli.reassigning.delays import format_partitions
-from pykbroker.cli.reassigning.mover import MAX_IN_FLIGHT
-from pykbroker.cli.reassigning.replica_placement import Assignment
-from pykbroker.cli.reassigning.snapshot import Disks, Snapshot, read_reachable_disks
 from pykbroker.tools.client import TopicPartition
 from pykbroker.tools.client.cluster import Cluster
 from pykbroker.tools.client.config_requests import describe_topic_configs
 from pykbroker.tools.client.errors import CommandError, print_notice
+from pykbroker.tools.reassignment.delays import format_partitions
+from pykbroker.tools.reassignment.mover import MAX_IN_FLIGHT
+from pykbroker.tools.reassignment.replica_placement import Assignment
+from pykbroker.tools.reassignment.snapshot import Disks, Snapshot, read_reachable_disks
 from wire.messages.api_versions import ApiVersionsRequest
 from wire.messages.leader_and_isr import LeaderAndIsrRequest
 from wire.messages.share_fetch import ShareFetchRequest

@@ -15,9 +15,9 @@ from __future__ import annotations
 from collections import Counter, defaultdict
 from collections.abc import Collection, Mapping, Sequence
 
-from pykbroker.cli.reassigning.balancer import Balancer, Demand
 from pykbroker.tools.client import TopicPartition
 from pykbroker.tools.client.errors import CommandError
+from pykbroker.tools.reassignment.balancer import Balancer, Demand
 
 Assignment = Mapping[TopicPartition, Sequence[int]]
 """The replicas of each partition, with the preferred leader first."""
