@@ -1,6 +1,5 @@
 from __future__ import annotations
 
-from collections import defaultdict
 from contextlib import suppress
 
 from pykbroker.cli.common.client_options import CLUSTER, Cluster
@@ -11,13 +10,18 @@ from pykbroker.cli.kafka_scripts.json_files import read_rows
 from pykbroker.cli.kafka_scripts.script import script
 from pykbroker.tools.client import TopicPartition
 from pykbroker.tools.client.errors import CommandError
+from pykbroker.tools.client.request_effects import Effect
+from pykbroker.tools.client.retries import BRIEF
 from pykbroker.tools.client.topic_lookup import (
     EARLIEST,
+    Leaderless,
     current_metadata,
     group_by_topic,
+    leader_rule,
+    leaders_of,
     list_offsets,
-    partitions_by_key,
     require_topics,
+    send_to_leaders,
 )
 from wire.errors import ErrorCode
 from wire.messages.delete_records import (
@@ -55,14 +59,11 @@ def kafka_delete_records(
             raise CommandError(f"{path}: partition {partition[0]}-{partition[1]} is listed twice")
         offsets[partition] = row["offset"]
     print_lines("Executing records delete operation")
-    by_leader: dict[int, list[TopicPartition]] = defaultdict(list)
-    results: dict[TopicPartition, DeleteRecordsPartitionResult] = {}
-    for partition, each in partitions_by_key(
-        require_topics(cluster, sorted({name for name, _ in offsets}))
-    ).items():
-        if partition in offsets and each.leader_id >= 0:
-            by_leader[each.leader_id].append(partition)
-    for leader, partitions in by_leader.items():
+    leaders = leaders_of(require_topics(cluster, sorted({name for name, _ in offsets})))
+
+    def send(
+        leader: int, partitions: list[TopicPartition]
+    ) -> dict[TopicPartition, DeleteRecordsPartitionResult]:
         rows = [
             DeleteRecordsTopic(
                 name=name,
@@ -73,17 +74,20 @@ def kafka_delete_records(
             )
             for name, numbers in group_by_topic(partitions).items()
         ]
-        response = cluster.send(DeleteRecordsRequest(topics=rows, timeout_ms=TIMEOUT_MS), leader)
-        results |= {
+        response = cluster.send_once(DeleteRecordsRequest(topics=rows, timeout_ms=TIMEOUT_MS), leader)
+        return {
             (topic.name, each.partition_index): each for topic in response.topics for each in topic.partitions
         }
+
+    existing = {tp: leaders[tp] for tp in offsets if tp in leaders}
+    results = send_to_leaders(cluster, existing, send, leader_rule(Effect.IDEMPOTENT))
     print_lines("Records delete operation completed:")
     exit_code = 0
     for name, number in offsets:
         result = results.get((name, number))
         code = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION if result is None else result.error_code
         exit_code |= code != 0
-        if result and not code:
+        if result and not code and not isinstance(result, Leaderless):
             status = f"low_watermark: {result.low_watermark}"
         else:
             status = f"error: {java_error(code, describe_partial_deletion(cluster, (name, number), code))}"
@@ -95,7 +99,8 @@ def describe_partial_deletion(cluster: Cluster, tp: TopicPartition, code: int) -
     """Say which records are gone after an error that does not undo the deletion, or return None."""
     if code not in PARTIAL_DELETIONS:
         return None
-    with suppress(CommandError):  # The original error says enough about a leader that is gone.
+    # The original error says enough about a leader that is gone.
+    with suppress(CommandError), cluster.retrier.using(BRIEF):
         start = list_offsets(cluster, current_metadata(cluster, [tp]), EARLIEST, skip_errors=True).get(tp)
         if start is not None:
             deleted = f"the records before offset {start} are deleted" if start else "no record is deleted"

@@ -205,7 +205,9 @@ def reset_streams(
 def print_topology(cluster: Cluster, group: Group) -> None:
     """Print the topology description that the group's members have sent to the broker."""
     request = StreamsGroupDescribeRequest(group_ids=[group.name], include_topology_description=True)
-    description = cluster.send(request, group.coordinator, versions=(1, 1)).groups[0].topology_description
+    description = (
+        cluster.send_to_coordinator(group.name, request, versions=(1, 1)).groups[0].topology_description
+    )
     if description is None:
         raise CommandError(
             f"the broker knows no topology of group {group.name}; its setting"

@@ -1,6 +1,5 @@
 from __future__ import annotations
 
-from collections import defaultdict
 from collections.abc import Sequence
 
 from pykbroker.base.machine.clock import SystemClock
@@ -170,9 +169,9 @@ def leader_of(cluster: Cluster, topic_partition: TopicPartition) -> int:
 
 
 def print_producers(cluster: Cluster, topic_partition: TopicPartition, node: int | None) -> None:
-    producers = describe_producers(
-        cluster, [topic_partition], leader_of(cluster, topic_partition) if node is None else node
-    )
+    if node is None:
+        leader_of(cluster, topic_partition)  # It rejects an unknown partition.
+    producers = describe_producers(cluster, [topic_partition], node)
     rows = [
         [
             number if number >= 0 or field != START_OFFSET_FIELD else None
@@ -187,7 +186,7 @@ def print_producers(cluster: Cluster, topic_partition: TopicPartition, node: int
 def abort_at(cluster: Cluster, topic_partition: TopicPartition, offset: int) -> None:
     """Abort the open transaction that starts at `offset`."""
     leader = leader_of(cluster, topic_partition)
-    for _, each in describe_producers(cluster, [topic_partition], leader):
+    for _, each in describe_producers(cluster, [topic_partition]):
         if each.current_txn_start_offset == offset:
             epochs = each.producer_epoch, max(each.coordinator_epoch, 0)
             return abort_transaction(cluster, topic_partition, leader, each.producer_id, *epochs)
@@ -202,12 +201,12 @@ def print_hanging(
 ) -> None:
     """Print the open transactions whose last write is older than `minutes` and that no coordinator knows."""
     now_ms = SystemClock().now_ms()
-    by_broker: dict[int, list[TopicPartition]] = defaultdict(list)
+    partitions = []
     topics = all_topics(cluster) if topic is None else require_topics(cluster, [topic])
     for topic_partition, part in partitions_by_key(topics).items():
         is_available = part.leader_id >= 0 and (node is None or node in part.replica_nodes)
         if is_available and partition in (None, topic_partition[1]):
-            by_broker[part.leader_id if node is None else node].append(topic_partition)
+            partitions.append(topic_partition)
     known = open_transaction_partitions(cluster)
     rows = [
         (
@@ -219,8 +218,7 @@ def print_hanging(
             each.last_timestamp,
             (now_ms - each.last_timestamp) // MS_PER_MINUTE,
         )
-        for broker_id, partitions in by_broker.items()
-        for topic_partition, each in describe_producers(cluster, partitions, broker_id)
+        for topic_partition, each in describe_producers(cluster, partitions, node)
         if each.current_txn_start_offset >= 0
         and now_ms - each.last_timestamp > minutes * MS_PER_MINUTE
         and (each.producer_id, topic_partition) not in known

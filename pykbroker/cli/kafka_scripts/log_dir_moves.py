@@ -7,9 +7,10 @@ from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
 from pykbroker.cli.common.tables import print_lines
-from pykbroker.tools.client.cluster import Cluster, attempts
+from pykbroker.tools.client.cluster import Cluster
 from pykbroker.tools.client.errors import CommandError, broker_error
 from pykbroker.tools.client.log_dir_requests import describe_log_dirs
+from pykbroker.tools.client.retries import polls
 from pykbroker.tools.client.topic_lookup import group_by_topic
 from wire.errors import ErrorCode
 from wire.messages.alter_replica_log_dirs import (
@@ -53,7 +54,7 @@ def locate_replicas(cluster: Cluster, replicas: Iterable[Replica]) -> dict[Repli
 def start_moves(cluster: Cluster, moves: Mapping[Replica, str], timeout_ms: int) -> None:
     """Start moving replicas to log directories. Retry for those that do not exist yet, until the timeout."""
     pending = dict(moves)
-    for _ in attempts(timeout_ms):
+    for _ in polls(timeout_ms):
         for replica, path in list(pending.items()):
             code = _request_move(cluster, replica, path)
             if code == ErrorCode.REPLICA_NOT_AVAILABLE:

@@ -23,7 +23,7 @@ from pykbroker.tools.client.record_files.atomic_files import atomic_paths, is_st
 from pykbroker.tools.client.record_files.parquet_file import ParquetFile
 from pykbroker.tools.client.record_files.segment_files import SegmentFiles
 from pykbroker.tools.client.record_reader import RecordReader
-from pykbroker.tools.client.topic_lookup import require_topics, select_partitions
+from pykbroker.tools.client.topic_lookup import await_leaders, require_topics, select_partitions
 from wire.records.json_lines import to_json_line
 
 if TYPE_CHECKING:
@@ -103,6 +103,9 @@ def export(
         "--partition N", "Export only this partition; may be repeated. [all]"
     ),
     uncommitted: bool = flag("Include the records of open and aborted transactions."),
+    transaction_wait: int | None = option(
+        "SECONDS", "How long to wait for open transactions. [until their own timeout]", minimum=0
+    ),
     registry: str | None = schema_registry(
         "Add the decoded keys and values to JSON Lines, using the schemas in this registry."
     ),
@@ -118,6 +121,7 @@ def export(
     file_format, paths = plan_files(target, format, topics)
     schemas = registry_client(registry) if file_format == "jsonl" else None
     metadata = [select_partitions(topic, partitions) for topic in require_topics(cluster, topics)]
+    metadata = await_leaders(cluster, metadata)
     ends = readable_ends(cluster, metadata)
     ranges = resolve_ranges(cluster, metadata, start, until, ends)
     if dry_run:
@@ -153,6 +157,7 @@ def export(
                 for number, (begin, end) in topic_ranges.items()
                 if begin < end
             },
+            None if transaction_wait is None else transaction_wait * 1000,
         )
     # Segments have the batches and markers of all transactions, and `import` skips the aborted ones.
     committed_only = not uncommitted and file_format != "segments"

@@ -16,7 +16,7 @@ from pykbroker.tools.client.errors import CommandError
 from pykbroker.tools.client.offset_target import Target, resolve_target
 from pykbroker.tools.client.record_files.partitioning import AssignedChunk
 from pykbroker.tools.client.record_reader import RecordReader
-from pykbroker.tools.client.topic_lookup import require_leaders, require_topics
+from pykbroker.tools.client.topic_lookup import await_leaders, require_leaders, require_topics
 from wire.records.record import Record
 
 COMPARED_RECORDS = 100  # per partition
@@ -38,7 +38,7 @@ def content_hash(record: Record) -> int:
 
 def read_tails(cluster: Cluster, topic: str) -> dict[int, PartitionTail]:
     """Read the tail of each partition that has records."""
-    topics = require_topics(cluster, [topic])
+    topics = await_leaders(cluster, require_topics(cluster, [topic]))
     ranges = resolve_target(cluster, topics, Target(shift=-COMPARED_RECORDS), None)
     require_leaders(topics, ranges)
     non_empty = {number: span for (_, number), span in ranges.items() if span.end > span.first}

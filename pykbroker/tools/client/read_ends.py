@@ -25,26 +25,34 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from pykbroker.base.text.words import join_first
 from pykbroker.tools.client import TopicPartition
+from pykbroker.tools.client.acl_requests import has_authorizer
 from pykbroker.tools.client.cluster import Cluster
-from pykbroker.tools.client.errors import CommandError, print_notice, require_success
+from pykbroker.tools.client.errors import BrokerUnavailable, CommandError, print_notice, require_success
 from pykbroker.tools.client.record_reader import fetch
-from pykbroker.tools.client.retries import SETTLE_TIMEOUT_MS, polls
+from pykbroker.tools.client.retries import BRIEF, BRIEF_TIMEOUT_MS, SETTLE_TIMEOUT_MS, polls
 from pykbroker.tools.client.topic_lookup import (
     EARLIEST,
     LATEST,
+    Leaderless,
     current_metadata,
+    format_partition,
+    leader_rule,
+    leaders_of,
     list_offsets,
     list_offsets_entries,
-    partitions_by_key,
+    send_to_leaders,
 )
-from pykbroker.tools.client.transaction_requests import all_transactions, describe_producers
+from pykbroker.tools.client.transaction_requests import all_transactions, describe_producers, get_transaction
 from wire.errors import ErrorCode
 
 if TYPE_CHECKING:
+    from wire.messages.fetch import PartitionData
     from wire.messages.metadata import MetadataResponseTopic
 
 TRANSACTION_WAIT_MS = 30_000
-SILENT_ATTEMPTS = 10  # about a second
+"""The default wait, and the time after a transaction's timeout within which its coordinator aborts it."""
+MAX_TRANSACTION_TIMEOUT_MS = 900_000  # the default of transaction.max.timeout.ms
+SILENT_WAIT_MS = 1000
 UNCERTAIN_END_ERRORS = (ErrorCode.OFFSET_NOT_AVAILABLE, ErrorCode.LEADER_NOT_AVAILABLE)
 
 
@@ -93,32 +101,75 @@ def fetched_ends(
 ) -> dict[TopicPartition, int]:
     """Return the ends that the leaders report in Fetch responses. Omit the partitions that cannot be fetched."""
     topics = current_metadata(cluster, partitions)
-    metadata = partitions_by_key(topics)
-    ends = {}
-    for (topic, number), first in list_offsets(cluster, topics, EARLIEST).items():
-        leader = metadata[topic, number].leader_id
-        for row in fetch(cluster, topic, leader, {number: first}, 0, committed_only):
-            if not row.error_code:
-                ends[topic, number] = row.last_stable_offset if committed_only else row.high_watermark
-    return ends
+    starts = list_offsets(cluster, topics, EARLIEST)
+
+    def send(leader: int, led: list[TopicPartition]) -> dict[TopicPartition, PartitionData]:
+        return {
+            (topic, number): row
+            for topic, number in led
+            for row in fetch(cluster, topic, leader, {number: starts[topic, number]}, 0, committed_only)
+        }
+
+    leaders = {tp: leader for tp, leader in leaders_of(topics).items() if tp in starts}
+    rows = send_to_leaders(cluster, leaders, send, leader_rule(error_timeout_ms=BRIEF_TIMEOUT_MS))
+    return {
+        tp: row.last_stable_offset if committed_only else row.high_watermark
+        for tp, row in rows.items()
+        if not isinstance(row, Leaderless) and not row.error_code
+    }
 
 
 def stable_ends(
-    cluster: Cluster, ends: Mapping[TopicPartition, int], timeout_ms: int
+    cluster: Cluster, ends: Mapping[TopicPartition, int], timeout_ms: int | None
 ) -> dict[TopicPartition, int]:
-    """Wait until no transaction is open before these ends. Return them, lowered to where one is still open."""
+    """Wait until no transaction is open before these ends. Return them, lowered to where one is still open.
+
+    Without a timeout, wait for as long as the transactions' own timeouts allow.
+    """
     stable = dict.fromkeys(ends, 0)
-    waiting = [tp for tp, end in ends.items() if end > 0]
-    for attempt, _ in enumerate(polls(timeout_ms)):
-        if attempt == SILENT_ATTEMPTS:
-            topic, number = waiting[0]
-            print_notice(f"Waiting up to {timeout_ms // 1000} s for an open transaction in {topic}-{number}.")
-        for tp, offset in last_stable_offsets(cluster, waiting).items():
-            stable[tp] = min(offset, ends[tp])
-        waiting = [tp for tp in waiting if stable[tp] < ends[tp]]
-        if not waiting:
-            break
+
+    def wait(wait_ms: int) -> list[TopicPartition]:
+        waiting = [tp for tp, end in ends.items() if stable[tp] < end]
+        for _ in polls(wait_ms):
+            for tp, offset in last_stable_offsets(cluster, waiting).items():
+                stable[tp] = min(offset, ends[tp])
+            waiting = [tp for tp in waiting if stable[tp] < ends[tp]]
+            if not waiting:
+                break
+        return waiting
+
+    waiting = wait(SILENT_WAIT_MS if timeout_ms is None else min(timeout_ms, SILENT_WAIT_MS))
+    if waiting and (timeout_ms is None or timeout_ms > SILENT_WAIT_MS):
+        if timeout_ms is None:
+            timeout_ms = longest_timeout_ms(cluster, {tp: ends[tp] for tp in waiting}) + TRANSACTION_WAIT_MS
+        print_notice(
+            f"Waiting up to {timeout_ms // 1000} s for an open transaction in {format_partition(waiting[0])}."
+        )
+        wait(timeout_ms - SILENT_WAIT_MS)
     return stable
+
+
+def longest_timeout_ms(cluster: Cluster, ends: Mapping[TopicPartition, int]) -> int:
+    """Return the longest timeout of the transactions that are open before these ends. A hanging one has none."""
+    try:
+        producer_ids = {
+            producer.producer_id
+            for tp, producer in describe_producers(cluster, list(ends))
+            if 0 <= producer.current_txn_start_offset < ends[tp]
+        }
+        if not producer_ids:
+            return 0
+        names = {
+            each.transactional_id
+            for _, each in all_transactions(cluster, producer_id_filters=list(producer_ids))
+        }
+        if len(names) < len(producer_ids) and has_authorizer(cluster):
+            return MAX_TRANSACTION_TIMEOUT_MS  # The list omits what the user may not describe.
+        return max((get_transaction(cluster, name).transaction_timeout_ms for name in names), default=0)
+    except BrokerUnavailable:
+        raise
+    except CommandError:  # The user lacks a permission, or the broker an API.
+        return MAX_TRANSACTION_TIMEOUT_MS
 
 
 def last_stable_offsets(cluster: Cluster, partitions: Sequence[TopicPartition]) -> dict[TopicPartition, int]:
@@ -132,9 +183,11 @@ def last_stable_offsets(cluster: Cluster, partitions: Sequence[TopicPartition]) 
     return offsets
 
 
-def require_stable(cluster: Cluster, ends: Mapping[TopicPartition, int]) -> None:
-    """Wait until no transaction is open before these ends, or raise CommandError."""
-    require_reached(cluster, stable_ends(cluster, ends, TRANSACTION_WAIT_MS), ends)
+def require_stable(
+    cluster: Cluster, ends: Mapping[TopicPartition, int], timeout_ms: int | None = None
+) -> None:
+    """Wait as `stable_ends` does, and raise CommandError if a transaction is still open."""
+    require_reached(cluster, stable_ends(cluster, ends, timeout_ms), ends)
 
 
 def require_reached(
@@ -145,17 +198,16 @@ def require_reached(
         if stable[tp] < end:
             raise CommandError(
                 f"{tp[0]}-{tp[1]}: {describe_open_transaction(cluster, tp, stable[tp])} is still open, and hides"
-                f" the offsets {stable[tp]} to {end - 1}; try again when it has ended, or end it with"
-                " `pykbroker transactions abort`"
+                f" the offsets {stable[tp]} to {end - 1}; try again when it has ended, or, if its producer is"
+                " gone, end it with `pykbroker transactions abort`"
             )
 
 
 def describe_open_transaction(cluster: Cluster, tp: TopicPartition, first_offset: int) -> str:
     """Name the transaction that begins at an offset, as far as the user's permissions and the broker allow."""
     description = "a transaction"
-    with suppress(CommandError):
-        leader = partitions_by_key(current_metadata(cluster, [tp]))[tp].leader_id
-        for _, producer in describe_producers(cluster, [tp], leader):
+    with suppress(CommandError), cluster.retrier.using(BRIEF):
+        for _, producer in describe_producers(cluster, [tp]):
             if 0 <= producer.current_txn_start_offset <= first_offset:
                 description = f"the transaction of producer {producer.producer_id}"
                 for _, listed in all_transactions(cluster, producer_id_filters=[producer.producer_id]):

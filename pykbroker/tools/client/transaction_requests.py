@@ -8,9 +8,15 @@ from typing import Any
 from pykbroker.tools.client import TopicPartition
 from pykbroker.tools.client.cluster import TRANSACTION, Cluster
 from pykbroker.tools.client.errors import require_success
-from pykbroker.tools.client.topic_lookup import group_by_topic
+from pykbroker.tools.client.topic_lookup import (
+    current_leaders,
+    format_partition,
+    group_by_topic,
+    send_to_leaders,
+)
 from wire.messages.describe_producers import (
     DescribeProducersRequest,
+    DescribeProducersResponse,
     ProducerState,
     TopicRequest,
 )
@@ -52,16 +58,35 @@ def force_terminate(cluster: Cluster, name: str, timeout_ms: int = 60_000) -> No
 
 
 def describe_producers(
-    cluster: Cluster, partitions: Sequence[TopicPartition], node: int
+    cluster: Cluster, partitions: Sequence[TopicPartition], node: int | None = None
 ) -> Iterator[tuple[TopicPartition, ProducerState]]:
-    """Yield the active producers of partitions, as their replicas on this broker know them."""
-    topics = [
-        TopicRequest(name=name, partition_indexes=each) for name, each in group_by_topic(partitions).items()
-    ]
-    for topic in cluster.send(DescribeProducersRequest(topics=topics), node).topics:
-        for each in topic.partitions:
-            require_success(each, f"producers of {topic.name}-{each.partition_index}", "READ")
-            yield from (((topic.name, each.partition_index), state) for state in each.active_producers)
+    """Yield the active producers of partitions, as their leaders know them, or their replicas on this broker."""
+
+    def request_for(selected: Sequence[TopicPartition]) -> DescribeProducersRequest:
+        topics = [
+            TopicRequest(name=name, partition_indexes=each) for name, each in group_by_topic(selected).items()
+        ]
+        return DescribeProducersRequest(topics=topics)
+
+    def entries(response: DescribeProducersResponse) -> dict[TopicPartition, Any]:
+        return {
+            (topic.name, each.partition_index): each for topic in response.topics for each in topic.partitions
+        }
+
+    if not partitions:
+        return
+    if node is None:
+        rows = send_to_leaders(
+            cluster,
+            current_leaders(cluster, partitions),
+            lambda leader, led: entries(cluster.send_once(request_for(led), leader)),
+        )
+    else:
+        rows = entries(cluster.send(request_for(partitions), node))
+    for tp in partitions:
+        row: Any = rows[tp]
+        require_success(row, f"producers of {format_partition(tp)}", "READ")
+        yield from ((tp, state) for state in row.active_producers)
 
 
 def abort_transaction(

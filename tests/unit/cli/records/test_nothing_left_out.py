@@ -18,6 +18,7 @@ from pykbroker.tools.client import read_ends, retries
 from pykbroker.tools.client.cluster import Cluster
 from pykbroker.tools.client.record_files.segment_files import read_segments
 from pykbroker.tools.client.record_reader import RecordReader
+from pykbroker.tools.client.transaction_requests import get_transaction
 from tests.support.cli.interleaving import before_first_call
 from tests.support.waiting import DEADLINE_S
 
@@ -55,18 +56,30 @@ def test_command_fails_at_a_damaged_batch(run, broker, monkeypatch, command):
 
 
 @pytest.mark.slower
-def test_export_names_the_transaction_that_hides_records(run, broker, tmp_path, monkeypatch):
-    monkeypatch.setattr(read_ends, "TRANSACTION_WAIT_MS", 0)
+def test_export_names_the_transaction_that_hides_records(run, broker, tmp_path):
     broker.produce("orders", "first")
     producer = open_transaction(broker, "slow", "open")
     broker.produce("orders", "last")
-    done = run("export", "orders", "--to", str(tmp_path / "orders.jsonl"))
+    done = run("export", "orders", "--to", str(tmp_path / "orders.jsonl"), "--transaction-wait", "0")
     assert done.code == 1
     assert "orders-0: transaction slow is still open, and hides the offsets 1 to 2" in done.err
     assert not (tmp_path / "orders.jsonl").exists()
     assert values(run("export", "orders", "--to", "-", "--until", "1").out) == ["first"]
     assert values(run("export", "orders", "--to", "-", "--uncommitted").out) == ["first", "open", "last"]
     producer.abort_transaction(DEADLINE_S)
+
+
+@pytest.mark.slower
+def test_export_waits_for_the_timeout_of_a_transaction(run, broker, monkeypatch):
+    monkeypatch.setattr(read_ends, "SILENT_WAIT_MS", 0)
+    broker.produce("orders", "first")
+    producer = open_transaction(broker, "slow", "open")
+    with Cluster.bootstrap(broker.bootstrap_servers, None) as cluster:
+        timeout_ms = get_transaction(cluster, "slow").transaction_timeout_ms
+    before_first_call(monkeypatch, read_ends, "print_notice", lambda: producer.commit_transaction(DEADLINE_S))
+    done = run("export", "orders", "--to", "-")
+    assert (done.code, values(done.out)) == (0, ["first", "open"])
+    assert f"Waiting up to {timeout_ms // 1000 + 30} s for an open transaction in orders-0." in done.err
 
 
 @pytest.mark.slower
