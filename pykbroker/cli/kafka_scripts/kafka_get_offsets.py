@@ -10,7 +10,7 @@ from pykbroker.cli.common.options import flag, option
 from pykbroker.cli.common.tables import print_lines
 from pykbroker.cli.kafka_scripts.script import script
 from pykbroker.tools.client.errors import CommandError
-from pykbroker.tools.client.topic_lookup import all_topics, list_offsets, require_leaders
+from pykbroker.tools.client.topic_lookup import all_topics, await_leaders, list_offsets, require_leaders
 
 TIMES = {
     "latest": -1,
@@ -64,6 +64,7 @@ def kafka_get_offsets(
         raise CommandError("Could not match any topic-partitions with the specified filters")
     if int(time_ms) in TIERED:
         return
+    selected = await_leaders(cluster, selected)
     offsets = list_offsets(cluster, selected, int(time_ms))
     for (name, number), offset in sorted(offsets.items()):
         if offset >= 0:

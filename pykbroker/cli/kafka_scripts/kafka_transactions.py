@@ -10,7 +10,13 @@ from pykbroker.cli.kafka_scripts.script import script
 from pykbroker.tools.client import TopicPartition
 from pykbroker.tools.client.cluster import TRANSACTION
 from pykbroker.tools.client.errors import CommandError
-from pykbroker.tools.client.topic_lookup import all_topics, partitions_by_key, require_topics
+from pykbroker.tools.client.topic_lookup import (
+    all_topics,
+    await_leaders,
+    partitions_by_key,
+    require_topics,
+    with_partitions,
+)
 from pykbroker.tools.client.transaction_requests import (
     abort_transaction,
     all_transactions,
@@ -160,7 +166,9 @@ def describe_transaction(cluster: Cluster, name: str) -> None:
 def leader_of(cluster: Cluster, topic_partition: TopicPartition) -> int:
     name, number = topic_partition
     (topic,) = require_topics(cluster, [name])
-    leaders = {each.partition_index: each.leader_id for each in topic.partitions if each.leader_id >= 0}
+    (awaited,) = await_leaders(cluster, [with_partitions(topic, [number])])
+    partitions = [*topic.partitions, *awaited.partitions]
+    leaders = {each.partition_index: each.leader_id for each in partitions if each.leader_id >= 0}
     if number not in leaders:
         raise CommandError(
             f"partition {name}-{number} does not exist or has no leader; available partitions: {sorted(leaders)}"

@@ -28,7 +28,12 @@ from pykbroker.tools.client.record_receiver import (
     StandaloneReceiver,
     TopicSubscription,
 )
-from pykbroker.tools.client.topic_lookup import partitions_by_key, require_topics, select_partitions
+from pykbroker.tools.client.topic_lookup import (
+    await_leaders,
+    partitions_by_key,
+    require_topics,
+    select_partitions,
+)
 
 Offsets = Mapping[TopicPartition, int]
 
@@ -67,6 +72,8 @@ def consume(
     printer = RecordPrinter(output, keys, headers, registry_client(registry), max_messages)
     topics = [select_partitions(each, partitions) for each in require_topics(cluster, [topic])]
     target = parse_target(start, "--from")
+    if stop_at_end:
+        topics = await_leaders(cluster, topics)
     ends = readable_ends(cluster, topics, committed and not stop_at_end)
     ranges = resolve_target(cluster, topics, target, None, ends)
     leaderless = [

@@ -19,7 +19,7 @@ from pykbroker.tools.client.group_offsets import (
     set_offsets,
 )
 from pykbroker.tools.client.offset_target import Target, resolve_target
-from pykbroker.tools.client.topic_lookup import require_leaders, require_topics
+from pykbroker.tools.client.topic_lookup import await_leaders, require_leaders, require_topics
 from wire.errors import ErrorCode
 from wire.messages.metadata import MetadataRequest, MetadataRequestTopic
 
@@ -92,6 +92,8 @@ def plan_reset(
             return []
         raise CommandError(f"group {name} has no committed offsets; name a topic with --topic NAME")
     metadata = require_topics(cluster, list(selected))
+    if not any(selected.values()):
+        metadata = await_leaders(cluster, metadata)
     ranges = resolve_target(cluster, metadata, target, current)
     require_leaders([each for each in metadata if not selected[each.name or ""]], ranges)
     steps = []

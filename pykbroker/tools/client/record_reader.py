@@ -222,15 +222,6 @@ class RecordReader:
         return CommandError(f"{self._topic}-{number}: cannot decode the records: {error}")
 
 
-def await_fetchable(cluster: Cluster, topic: str, positions: Mapping[TopicPartition, int]) -> None:
-    """Return once the leaders accept a fetch at these offsets, or raise the reason why they do not.
-
-    This is for a stalled consumer of librdkafka, which retries forever and silently.
-    """
-    offsets = {number: offset for (_, number), offset in positions.items()}
-    RecordReader(cluster, topic, offsets, ends=None, skips_deleted=True).fetch()
-
-
 def fetch(
     cluster: Cluster,
     topic: str,

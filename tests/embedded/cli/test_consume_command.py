@@ -336,6 +336,7 @@ def test_partition_without_a_leader_is_reported_and_awaited(
         describe = "kafka-topics", "--describe", "--unavailable-partitions", *where
         eventually(lambda: len(re.findall("Topic: (orders|solo)", run_plain(*describe).out)) == 2)
 
+        monkeypatch.setattr("pykbroker.tools.client.retries.RETRY_TIMEOUT_MS", 500)
         done = run_plain("consume", "orders", "--stop-at-end", *where)
         assert (done.code, done.out) == (1, "orders-0\n")
         assert "the output is incomplete, because there is no leader of orders-1" in done.err

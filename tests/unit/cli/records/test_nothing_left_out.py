@@ -307,6 +307,7 @@ def hide_leader_of_partition_1(monkeypatch):
 def test_partition_without_a_leader_is_not_left_out_silently(run, broker, monkeypatch, words):
     broker.create_topic("orders", 2)
     hide_leader_of_partition_1(monkeypatch)
+    monkeypatch.setattr(retries, "RETRY_TIMEOUT_MS", 0)
     done = run(*words.split())
     assert (done.code, "there is no leader of orders-1" in done.err) == (1, True)
 
