@@ -37,6 +37,8 @@ if TYPE_CHECKING:
 
     BrokerList = tuple[list[MetadataResponseBroker], frozenset[int]]
 
+MAX_LOGGED_CLIENT_ID_CHARS = 200
+
 T = TypeVar("T")
 Result = TypeVar("Result")
 Arguments = TypeVarTuple("Arguments")
@@ -171,6 +173,11 @@ class Context:
         """
         rights = self.broker.client_authorizer
         return rights is None or rights.allows(self.connection, operation, kind, name)
+
+    def describe_client(self) -> str:
+        """Return the client's ID, principal and address, for the log. It is the same for all of its connections."""
+        client_id = (self.client_id or "")[:MAX_LOGGED_CLIENT_ID_CHARS]
+        return f"client {client_id!r} ({self.connection.principal} at {self.connection.peer_host})"
 
     def topic_name(self, topic_id: bytes) -> str | None:
         """Return the name to authorize for a topic ID, or None if it is unknown. Worker threads may call this.

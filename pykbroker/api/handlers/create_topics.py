@@ -35,7 +35,7 @@ FIRST_WITH_STRICT_QUOTA = 6
 async def handle(ctx: Context, request: CreateTopicsRequest) -> CreateTopicsResponse:
     duplicates, requested = await ctx.maybe_offload(_split_duplicates, request)
     outcomes = await ctx.broker.controller.topics.create(
-        requested, request.validate_only, ctx.mutation_quota(FIRST_WITH_STRICT_QUOTA)
+        requested, request.validate_only, ctx.mutation_quota(FIRST_WITH_STRICT_QUOTA), ctx.describe_client()
     )
     return await ctx.maybe_offload(_build_response, ctx, request, duplicates, requested, outcomes)
 

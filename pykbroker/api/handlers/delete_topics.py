@@ -38,7 +38,7 @@ async def handle(ctx: Context, request: DeleteTopicsRequest) -> DeleteTopicsResp
     image: ClusterImage = ctx.broker.metadata.image
     rejected, names, ids = await ctx.maybe_offload(_resolve, image, request)
     errors = await ctx.broker.controller.topics.delete(
-        names, ids, ctx.mutation_quota(FIRST_WITH_STRICT_QUOTA)
+        names, ids, ctx.mutation_quota(FIRST_WITH_STRICT_QUOTA), ctx.describe_client()
     )
     return await ctx.maybe_offload(_build_response, ctx, image, rejected, names, ids, errors)
 

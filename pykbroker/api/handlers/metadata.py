@@ -139,7 +139,7 @@ def _distinct_topics(ctx: Context, requested: Iterable[MetadataRequestTopic]) ->
 async def _auto_create(ctx: Context, request: MetadataRequest, result: PartialResult) -> MetadataResponse:
     topics, errors, missing = result
     creatable = await ctx.maybe_offload(_creatable_topics, ctx, missing)
-    creation_errors = await ctx.broker.controller.topic_auto_creation.create(creatable)
+    creation_errors = await ctx.broker.controller.topic_auto_creation.create(creatable, ctx.describe_client())
     image: ClusterImage = ctx.broker.metadata.image
     charge = ctx.mutation_quota(strict_since=NO_VERSION)
     pending_error = ErrorCode(ctx.broker.config.behavior.auto_creation_error)

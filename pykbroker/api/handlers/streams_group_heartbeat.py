@@ -10,6 +10,7 @@ the topology description (KIP-1331).
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
+from functools import partial
 
 from pykbroker.api.context import Context
 from pykbroker.api.eager import eager
@@ -162,7 +163,9 @@ def start_creation(ctx: Context, result: StreamsHeartbeatResult) -> str:
     creator = ctx.broker.groups.internal_topics
     new_topics = [new_topic(topic) for topic in missing if creator.can_create(topic.name)]
     creator.start(
-        ctx.broker.controller.topic_auto_creation.create_via_controller,
+        partial(
+            ctx.broker.controller.topic_auto_creation.create_via_controller, client=ctx.describe_client()
+        ),
         new_topics,
         2 * result.heartbeat_interval_ms,
     )

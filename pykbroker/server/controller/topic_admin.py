@@ -125,11 +125,15 @@ class TopicAdmin:
         self.first_leader_epochs: dict[str, int] = {}
 
     async def create(
-        self, topics: Sequence[NewTopic], validate_only: bool = False, charge: ChargeQuota = no_quota
+        self,
+        topics: Sequence[NewTopic],
+        validate_only: bool = False,
+        charge: ChargeQuota = no_quota,
+        client: str | None = None,
     ) -> list[TopicImage | ApiError]:
-        """Create or only validate topics, and return the topic or an error for each, in order."""
+        """Create or only validate topics, and return the topic or an error for each, in order. The log names `client`."""
         return await self._retry_with_new_brokers(
-            topics, lambda batch: self._create_in_batches(batch, validate_only, charge)
+            topics, lambda batch: self._create_in_batches(batch, validate_only, charge, client)
         )
 
     async def _retry_with_new_brokers(
@@ -155,7 +159,7 @@ class TopicAdmin:
         return results
 
     async def _create_in_batches(
-        self, topics: Sequence[NewTopic], validate_only: bool, charge: ChargeQuota
+        self, topics: Sequence[NewTopic], validate_only: bool, charge: ChargeQuota, client: str | None
     ) -> list[TopicImage | ApiError]:
         """Create topics on the brokers in the image.
 
@@ -173,7 +177,9 @@ class TopicAdmin:
         results: list[TopicImage | ApiError] = []
         unified: dict[str, str] = {}
         for batch in topic_batches(topics, defaults.partition_count, PARTITION_BATCH_SIZE):
-            results += await self._create_batch(batch, defaults, unified, None if validate_only else charge)
+            results += await self._create_batch(
+                batch, defaults, unified, None if validate_only else charge, client
+            )
         return results
 
     async def _create_batch(
@@ -182,6 +188,7 @@ class TopicAdmin:
         defaults: TopicDefaults,
         unified: dict[str, str],
         charge: ChargeQuota | None,
+        client: str | None,
     ) -> list[TopicImage | ApiError]:
         """Create one batch of topics, or only validate it if `charge` is None.
 
@@ -196,7 +203,7 @@ class TopicAdmin:
                         results = [await self._with_logs(each, charge, logs) for each in results]
                         planned = [each for each in results if isinstance(each, TopicImage)]
                         short = {each.name for each in topics if is_created_short(each, self._config())}
-                        await self._write_topics(image, planned, short)
+                        await self._write_topics(image, planned, short, client)
             if charge is not None:
                 await self._wait_propagated()
         except ApiError as error:
@@ -228,7 +235,7 @@ class TopicAdmin:
             logs.enter_context(self._logs.creating_logs(topic, partitions[at : at + LOG_BATCH_SIZE]))
 
     async def _write_topics(
-        self, image: ClusterImage, planned: Sequence[TopicImage], short: Collection[str]
+        self, image: ClusterImage, planned: Sequence[TopicImage], short: Collection[str], client: str | None
     ) -> None:
         """Write new topics. Those named in `short` get more replicas later (internal_replicas.py)."""
         if planned:
@@ -247,7 +254,12 @@ class TopicAdmin:
                 groups.append([first, Create(znodes.topic_path(topic.name), data), *steps])
             await self._writer.commit(groups, image.with_topics(planned))
         for topic in planned:
-            logger.info("Created topic %s with %d partitions", topic.name, len(topic.partitions))
+            logger.info(
+                "Created topic %s with %d partitions%s",
+                topic.name,
+                len(topic.partitions),
+                _for_client(client),
+            )
 
     def _plan_topics(
         self,
@@ -348,7 +360,11 @@ class TopicAdmin:
         return results
 
     async def delete(
-        self, names: Sequence[str], ids: Mapping[str, bytes] | None = None, charge: ChargeQuota = no_quota
+        self,
+        names: Sequence[str],
+        ids: Mapping[str, bytes] | None = None,
+        charge: ChargeQuota = no_quota,
+        client: str | None = None,
     ) -> list[ApiError | None]:
         """Delete topics with their configurations and logs, and return an error or None for each, in order.
 
@@ -379,7 +395,7 @@ class TopicAdmin:
             name for name, topic_id in known.items() if topic_id_of(self._metadata.image, name) != topic_id
         }
         for name in sorted(deleted):
-            logger.info("Deleted topic %s", name)
+            logger.info("Deleted topic %s%s", name, _for_client(client))
         results: list[ApiError | None] = []
         for at in range(0, len(names), RESULT_BATCH_SIZE):
             if at:
@@ -414,6 +430,10 @@ def topic_batches(
         count += new
     if topics:
         yield topics[begin:]
+
+
+def _for_client(client: str | None) -> str:
+    return "" if client is None else f" for {client}"
 
 
 def _unknown_topic(name: str) -> ApiError:

@@ -69,7 +69,7 @@ class TopicAutoCreation:
     def _default_topic(self, name: str) -> NewTopic:
         return internal_topic(name, self._config(), self._metadata.image) or NewTopic(name)
 
-    async def create(self, names: Iterable[str]) -> Mapping[str, ErrorCode]:
+    async def create(self, names: Iterable[str], client: str | None = None) -> Mapping[str, ErrorCode]:
         """Create the missing topics with the broker's defaults, and return the error code of each one that failed.
 
         Internal topics get their own settings, such as `offsets.topic.*` and `transaction.state.log.*`.
@@ -84,7 +84,7 @@ class TopicAutoCreation:
                 errors[name] = ErrorCode.LEADER_NOT_AVAILABLE
             else:
                 topics.append(self._default_topic(name))
-        results = await self.create_via_controller(topics) if topics else []
+        results = await self.create_via_controller(topics, client) if topics else []
         if self._config().behavior.auto_creation_error:
             self._mark_pending(each for each in results if isinstance(each, TopicImage))
         for topic, result in zip(topics, results, strict=True):
@@ -175,13 +175,18 @@ class TopicAutoCreation:
             reason = f"the topic {topic} could not be created: {error.message or error.code.name}"
             raise ApiError(ErrorCode.COORDINATOR_NOT_AVAILABLE, reason) from None
 
-    async def create_via_controller(self, topics: Sequence[NewTopic]) -> list[TopicImage | ApiError]:
+    async def create_via_controller(
+        self, topics: Sequence[NewTopic], client: str | None = None
+    ) -> list[TopicImage | ApiError]:
         """Have the controller create topics, and return each one as this broker's image then has it, or an error."""
         results: Sequence[TopicImage | ApiError | None]
         if self._is_controller():
-            results = await self._topics.create(topics)
+            results = await self._topics.create(topics, client=client)
         else:
             results = await self._forward_to_controller(topics)
+            for topic, error in zip(topics, results, strict=True):
+                if error is None and client is not None:  # The controller's log names only this broker.
+                    logger.info("Created topic %s through the controller for %s", topic.name, client)
         known = []
         for topic, result in zip(topics, results, strict=True):
             # The topic was created on another broker, or by a faster task.

@@ -266,7 +266,7 @@ class RunningConsumers:
         create: Callable[..., Awaitable[Created]] = server.controller.topics.create
 
         async def create_or_claim(
-            topics: Sequence[NewTopic], validate_only: bool = False, *others: Any
+            topics: Sequence[NewTopic], validate_only: bool = False, *others: Any, **named: Any
         ) -> Created:
             claimed = {}
             if not validate_only:
@@ -276,12 +276,12 @@ class RunningConsumers:
                     result = await self._claim(server, topic)
                     if result is not None:
                         claimed[topic.name] = result
-            results = await create(topics, validate_only, *others)
+            results = await create(topics, validate_only, *others, **named)
             if not claimed:
                 return results
             return [claimed.get(topic.name, each) for topic, each in zip(topics, results, strict=True)]
 
-        server.controller.topics.create = create_or_claim  # type: ignore[method-assign, assignment]
+        server.controller.topics.create = create_or_claim  # type: ignore[method-assign]
 
     async def _claim(self, server: Server, new: NewTopic) -> TopicImage | ApiError | None:
         """Give a kept topic the requested settings and return it. Return None if the usual creation must decide."""
