@@ -89,6 +89,22 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations: {summary: "{{ $labels.path }} on {{ $labels.instance }} has less than 15% free space."}
+      - alert: LogDirectoryFull
+        expr: pykbroker_log_dir_full > 0
+        labels: {severity: critical}
+        annotations: {summary: "{{ $labels.path }} on {{ $labels.instance }} is full. Its log names the client that wrote most."}
+      - alert: SizeLimitBlocksTopic
+        expr: pykbroker_log_dir_limit_blocked_topic > 0
+        labels: {severity: critical}
+        annotations: {summary: "{{ $labels.instance }} is above its size limit, and takes no records of {{ $labels.topic }}."}
+      - alert: SizeLimitDeletesRecords
+        expr: pykbroker_log_dir_limit_trimmed_topic > 0
+        labels: {severity: warning}
+        annotations: {summary: "The size limit of {{ $labels.instance }} deletes the oldest records of {{ $labels.topic }}."}
+      - alert: SizeLimitOvertakesGroup
+        expr: pykbroker_log_dir_limit_overtaken_group > 0
+        labels: {severity: critical}
+        annotations: {summary: "Group {{ $labels.consumergroup }} has lost unread records of {{ $labels.topic }} to the size limit."}
       - alert: CertificateExpiresSoon
         expr: pykbroker_certificate_expiry_timestamp_seconds - time() < 14 * 86400
         labels: {severity: warning}

@@ -150,6 +150,7 @@ class Broker(BrokerComponents):
 
     def _start_services(self, nursery: trio.Nursery) -> None:
         nursery.start_soon(self.upkeep.run)
+        nursery.start_soon(self._report_overtaken_groups)
         self.metadata_store.make_durable()  # Earlier writes need no flush, because the next startup would repeat them.
         self.accept_clients(nursery)
         self.enable_replication(nursery)
@@ -158,6 +159,12 @@ class Broker(BrokerComponents):
         nursery.start_soon(self.replicas.damaged.run, self.registration.publish_damage)
         nursery.start_soon(self.metadata_recovery.run)
         nursery.start_soon(self.metadata_recovery.check_after_reconnects, self.registration.renew)
+
+    async def _report_overtaken_groups(self) -> None:
+        await self.upkeep.group_losses.has_unchecked.wait()
+        from pykbroker.api.overtaken_groups import OvertakenGroups  # noqa: PLC0415
+
+        await OvertakenGroups(self).run()
 
     async def _create_initial_users_and_topics(self, nursery: trio.Nursery) -> None:
         await self.security.create_initial_users(self.controller.configs)

@@ -915,6 +915,9 @@ class Log:
         self.finish_swap()
         self._snapshots.remove_at(set(bases[1:]))  # These offsets are now inside the new segment.
 
+        return self.take_files_to_delete()
+
+    def take_files_to_delete(self) -> list[str]:
         obsolete = self.files_to_delete
         self.files_to_delete = []
         return obsolete

@@ -16,6 +16,7 @@ from pykbroker.core.cluster.image import NO_CONTROLLER, NO_LEADER, BrokerImage
 from pykbroker.core.controller.partitions_without_logs import awaits_lost_log
 from pykbroker.log.state.damage_marker import describe_offsets
 from pykbroker.metrics.disk_health import failed_log_problems, hanging_disk_problems
+from pykbroker.metrics.disk_space import size_limit_problems
 from pykbroker.server.cluster.quorum_status import TIMEOUT_S, UNKNOWN, NoLeader
 from pykbroker.server.partitions.damaged_replicas import REPAIR
 from pykbroker.server.partitions.missing_logs import describe_missing_logs
@@ -75,6 +76,7 @@ async def cluster_problems(broker: Services) -> list[str]:
     if missing:
         problems.append(describe_missing_logs(missing, broker.log_dirs.suspect_paths))
     problems += [f"log directory {path} of this broker is full" for path in broker.upkeep.full_disks.paths()]
+    problems += size_limit_problems(broker)
     problems += failed_log_problems(broker)
     problems += hanging_disk_problems(broker)
     problems += damage_problems(broker)

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Protocol
 from pykbroker.api.services import Services
 from pykbroker.core.telemetry.clients import ClientTelemetry
 from pykbroker.core.telemetry.subscriptions import ENTITY_PREFIX
-from pykbroker.metrics import disk_health, families, health, storage
+from pykbroker.metrics import disk_health, disk_space, families, health, storage
 from pykbroker.metrics.changes import PartitionChanges
 from pykbroker.metrics.clients import PushedSamples, collect_client_metrics
 from pykbroker.metrics.endpoint import MetricsEndpoint, NodeSecurity
@@ -101,6 +101,7 @@ class Metrics(MetricsEndpoint):
         yield from families.replica_metrics(snapshot, self._changes)
         yield from families.repair_metrics(broker)
         yield from disk_health.disk_health_metrics(broker)
+        yield from disk_space.disk_space_metrics(broker)
         yield from families.topic_metrics(self.traffic)
         yield from families.request_metrics(self.traffic)
         yield from families.connection_metrics(broker.ports.listeners)

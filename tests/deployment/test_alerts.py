@@ -18,6 +18,7 @@ FREE, EXPIRY = "pykbroker_disk_free_bytes", "pykbroker_certificate_expiry_timest
 DAMAGED = "pykbroker_log_damaged"
 REJECTING = "pykbroker_logs_rejecting_writes"
 HANGING = "pykbroker_disk_hanging"
+LIMIT = "pykbroker_log_dir_limit"
 IDLE = "kafka_server_kafkarequesthandlerpool_requesthandleravgidle_percent"
 DAY_S = 86400  # promtool's clock starts at 0.
 
@@ -60,13 +61,23 @@ CASES = {
     "failed flush": ((LEADER, FOLLOWER, FOLLOWER | {REJECTING: 1}), "LogsRejectWrites"),
     "hanging disk": ((LEADER, FOLLOWER, FOLLOWER | {HANGING: 1}), "DiskHangs"),
     "full disk": ((LEADER, FOLLOWER, FOLLOWER | {FREE: 14}), "DiskAlmostFull"),
+    "full log directory": ((LEADER, FOLLOWER, FOLLOWER | {"pykbroker_log_dir_full": 1}), "LogDirectoryFull"),
+    "blocked topic": ((LEADER, FOLLOWER, FOLLOWER | {f"{LIMIT}_blocked_topic": 1}), "SizeLimitBlocksTopic"),
+    "trimmed topic": (
+        (LEADER, FOLLOWER, FOLLOWER | {f"{LIMIT}_trimmed_topic": 1}),
+        "SizeLimitDeletesRecords",
+    ),
+    "overtaken group": (
+        (LEADER, FOLLOWER, FOLLOWER | {f"{LIMIT}_overtaken_group": 1}),
+        "SizeLimitOvertakesGroup",
+    ),
     "old certificate": ((LEADER, FOLLOWER, FOLLOWER | {EXPIRY: 13 * DAY_S}), "CertificateExpiresSoon"),
 }
 """The metrics of three nodes after ten healthy minutes, and the alerts that fire ten minutes later."""
 
 WARNINGS = (
     "NodeDown VoterOutOfSync UnderReplicatedPartitions ReplicaDamaged DiskAlmostFull CertificateExpiresSoon"
-    " BrokerSaturated ReplicaRepaired ConsumerGroupStalled ConsumerGroupNeverCommitted"
+    " BrokerSaturated SizeLimitDeletesRecords ReplicaRepaired ConsumerGroupStalled ConsumerGroupNeverCommitted"
 )
 
 

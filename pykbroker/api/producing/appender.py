@@ -22,6 +22,7 @@ from pykbroker.log.batches.validate import (
 )
 from pykbroker.log.state.epochs import NO_EPOCH
 from pykbroker.server.partitions.batch_order import check_rejected_batches, record_rejected_batch
+from pykbroker.server.partitions.directory_space import SAMPLE_BYTES
 from pykbroker.server.partitions.partition import Partition
 from wire.errors import ErrorCode
 from wire.messages.produce import (
@@ -160,6 +161,7 @@ class Appender:
             partition.check_leader()
             if self.request.acks == ACKS_ALL:
                 partition.check_min_insync_replicas()
+            partition.check_space(header)
         except PARTITION_ERRORS as error:
             return self.reject_batch(topic, partition, records, header, error)
         return SlowBatch(partition, records)
@@ -203,6 +205,11 @@ class Appender:
             self.pending.append(PendingAck(partition, end_offset, partition.log.truncations, row))
             if header is None or header.producer_id < 0:
                 partition.yielding.record_awaited(end_offset)
+
+        space = partition.space
+        space.unsampled_bytes += size
+        if space.unsampled_bytes >= SAMPLE_BYTES:
+            space.take_sample(partition.topic, self.ctx.describe_client())
 
         backlog = partition.backlog.directory
         if backlog.byte_count > backlog.bound_bytes and partition.needs_flush:

@@ -100,6 +100,8 @@ pykbroker.log.repair.enable | boolean true |  | cluster-wide | used
     Whether the broker replaces a replica that is marked as damaged with a copy from all replicas.
 
 # Retention and compaction
+pykbroker.log.dir.max.bytes | long -1 | 1048576..9223372036854775807 or -1 | cluster-wide | used
+    The size of the logs in each log directory, above which the largest topic loses its oldest records. -1 means no limit.
 log.cleanup.policy | list delete | any of compact, delete | cluster-wide | used
     How old records are removed: `delete` applies retention, and `compact` keeps each key's latest. Both or none work.
 log.retention.ms | long null |  | cluster-wide | used

@@ -56,3 +56,13 @@ def check_first_batch(partition: Partition, batch: BatchHeader | None) -> None:
             ErrorCode.NOT_ENOUGH_REPLICAS,  # Kafka also uses this code to make any producer retry.
             f"{partition} is new, but the batch has sequence {batch.base_sequence}; retry, beginning with any earlier batch",
         )
+
+
+def is_stored_already(partition: Partition, batch: BatchHeader | None) -> bool:
+    """Return whether a batch is the retry of a stored one. Rejecting it would report a stored record as failed."""
+    if batch is None or not is_idempotent(batch):
+        return False
+    try:
+        return partition.log.producers.check(batch) is not None
+    except ApiError:
+        return False

@@ -58,7 +58,7 @@ class DiskFaults:
         if not self.write_failed and not self._closed:
             self.write_failed = True
             logger.error("Cannot write to %s: %s", self._name, error)
-        self._report(error)
+        self.report(error)
 
     def record_write_success(self) -> None:
         self.write_failed = False
@@ -78,10 +78,11 @@ class DiskFaults:
             logger.error("Cannot read from %s: %s", self._name, error)
         if error.filename is None:
             self.unreadable_from = offset
-            self._report(error)
+            self.report(error)
         if self.on_bad_file is not None:
             self.on_bad_file(error, offset)
 
-    def _report(self, error: OSError) -> None:
+    def report(self, error: OSError) -> None:
+        """Pass an error to `on_failure`, without logging or remembering it."""
         if self.on_failure is not None:
             self.on_failure(error)

@@ -16,6 +16,10 @@ the leader is alone and rejects writes.
 A replica that is the only ISR member stays the leader. Its data can be read, and writes succeed once there is free space. If
 another replica joins the ISR first, the controller is notified as in step 2. server/upkeep/full_disks.py frees the space.
 
+Usually a directory rejects records before its disk does (directory_space.py). That affects only the replicas whose records
+it rejects, and so never an internal topic. A leader then stays if the ISR would become smaller than `min.insync.replicas`
+without it: a successor could commit nothing, whereas this leader can still commit transaction markers.
+
 Kafka counterpart: ReplicaManager.handleLogDirFailure, which needs a restart to recover.
 """
 
@@ -23,15 +27,17 @@ from __future__ import annotations
 
 import errno
 from collections.abc import Callable, Iterable
-from contextlib import closing
+from contextlib import closing, suppress
 
 import trio
 
 from pykbroker.base.machine.files import Files
 from pykbroker.base.machine.threads import Threads
 from pykbroker.base.program_log import get_logger
+from pykbroker.base.text.words import pluralize
 from pykbroker.core.cluster import znodes
 from pykbroker.errors import ApiError
+from pykbroker.server.partitions.directory_space import LackOfSpace
 from pykbroker.server.partitions.partition import Partition
 from wire.errors import ErrorCode
 from zk.errors import SessionExpired, ZkError
@@ -91,6 +97,9 @@ class FailedLogDirs:
 
     def on_failure(self, partition: Partition, error: OSError) -> None:
         """Handle a failed write or read of a partition's log."""
+        if isinstance(error, LackOfSpace):
+            self._on_lack_of_space(partition, error)
+            return
         is_hanging = error.errno == errno.ETIMEDOUT
         directory = directory_of(partition)
         had_failed = directory in self._failed_dirs
@@ -122,13 +131,7 @@ class FailedLogDirs:
         is_locked = isinstance(error, BlockingIOError)
         if is_locked or partition.is_offline or self._is_only_replica(partition):
             return
-        is_first_failure = not (self._full_dirs or self._recoverable())
-        if is_first_failure:
-            has_relapsed = trio.current_time() - self._recovered_at < RELAPSE_WINDOW_S
-            if has_relapsed:
-                self._probe_interval_s = min(2 * self._probe_interval_s, MAX_PROBE_INTERVAL_S)
-            else:
-                self._probe_interval_s = MIN_PROBE_INTERVAL_S
+        self._adapt_probe_interval()
         directory = directory_of(partition)
         self._failed_dirs.add(directory)
         is_disk_full = error.errno in DISK_FULL_ERRNOS
@@ -143,6 +146,45 @@ class FailedLogDirs:
             if is_affected:
                 self._set_offline(hosted, True)
         self._changed.set()
+
+    def _on_lack_of_space(self, partition: Partition, error: LackOfSpace) -> None:
+        if partition.is_offline and self._must_leave_isr(partition):
+            self._changed.set()  # Other replicas have joined the ISR since the last notification.
+        if not self._must_give_way(partition):
+            return
+        self._adapt_probe_interval()
+        affected = [
+            each for each in self._partitions() if each.space is partition.space and self._must_give_way(each)
+        ]
+        logger.error(
+            "Taking %s in log directory %s out of their ISRs, such as %s: %s",
+            pluralize(len(affected), "replica"),
+            partition.space.path,
+            partition,
+            error.strerror,
+        )
+        self._failed_dirs.add(partition.space.path)
+        for hosted in affected:
+            self._set_offline(hosted, True)
+        self._changed.set()
+
+    def _must_give_way(self, partition: Partition) -> bool:
+        """Return whether a replica has to go offline because its directory rejects its records."""
+        if partition.is_offline or self._is_only_replica(partition):
+            return False
+        if partition.is_leader and len(partition.isr) <= partition.min_isr:
+            return False
+        return partition.space.rejection(partition.topic, partition.is_leader) is not None
+
+    def _adapt_probe_interval(self) -> None:
+        """Choose the interval for a failure, unless an earlier one still lasts."""
+        if self._full_dirs or self._recoverable():
+            return
+        has_relapsed = trio.current_time() - self._recovered_at < RELAPSE_WINDOW_S
+        if has_relapsed:
+            self._probe_interval_s = min(2 * self._probe_interval_s, MAX_PROBE_INTERVAL_S)
+        else:
+            self._probe_interval_s = MIN_PROBE_INTERVAL_S
 
     def take_directory_offline(self, directory: str) -> None:
         """Take the replicas of a missing or hanging directory offline, including those that get no writes."""
@@ -261,7 +303,12 @@ class FailedLogDirs:
         if self._has_hanging_flushes(directory):
             return False
         offline = [each for each in self._recoverable() if directory_of(each) == directory]
-        readable = [each for each in offline if await self._is_readable(each)]
+        if offline and not offline[0].space.is_clear_of_margin:
+            with suppress(OSError):  # The probe below then fails too.
+                await offline[0].space.refresh(self._threads)
+        readable = [
+            each for each in offline if each.space.may_rejoin(each.topic) and await self._is_readable(each)
+        ]
         if offline and not readable and directory not in self._full_dirs:
             return False
         try:

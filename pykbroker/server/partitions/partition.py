@@ -68,7 +68,12 @@ from pykbroker.log.batches.validate import AppendOrigin, ValidatedBatch, header_
 from pykbroker.log.log import Log, LogAppendInfo
 from pykbroker.log.segments.file_slice import FileSlice
 from pykbroker.log.state.epochs import NO_EPOCH, EpochEnd
-from pykbroker.server.partitions.batch_order import check_first_batch, check_rejected_batches
+from pykbroker.server.partitions.batch_order import (
+    check_first_batch,
+    check_rejected_batches,
+    is_stored_already,
+)
+from pykbroker.server.partitions.directory_space import SAMPLE_BYTES
 from pykbroker.server.partitions.disk_faults import DiskFaults
 from pykbroker.server.partitions.flush_rule import NO_FLUSH, choose_flush_rule
 from pykbroker.server.partitions.flush_status import FlushStatus
@@ -109,7 +114,7 @@ class Partition:
         "yielding", "_final_commit",
         "settings", "flush_rule", "is_leader_throttled", "is_follower_throttled",
         "min_isr", "is_under_min_isr", "_logged_isr",
-        "waiters", "faults", "flush_status", "backlog", "broker_id", "clock", "_threads", "options",
+        "waiters", "faults", "flush_status", "backlog", "space", "broker_id", "clock", "_threads", "options",
     )  # fmt: skip
 
     def __init__(
@@ -163,6 +168,7 @@ class Partition:
         self.faults = DiskFaults(topic, index)
         self.flush_status = FlushStatus(clock.monotonic_ms())
         self.backlog = options.backlogs.create_for_log(log.path)
+        self.space = options.spaces.for_log(log.path)
         self.broker_id = broker_id
         self.clock = clock
         self._threads = threads
@@ -201,6 +207,7 @@ class Partition:
         self.options.flusher.on_log_replaced(self)
         self.backlog.clear()
         self.backlog = self.options.backlogs.create_for_log(log.path)
+        self.space = self.options.spaces.for_log(log.path)
         if self.is_leader:
             self._assign_epoch()
         self.on_flush_ended()  # The new log may be flushed further, or not as far.
@@ -669,7 +676,7 @@ class Partition:
         Raises:
             ApiError: NOT_LEADER_OR_FOLLOWER, NOT_ENOUGH_REPLICAS (for `required_acks=-1` or invariant 6), or an
                 error of the log.
-            OSError: The write failed.
+            OSError: The write failed, or the log directory lacks the space.
         """
         if not self.is_leader:
             raise self._not_leader_error()
@@ -684,6 +691,8 @@ class Partition:
             check_rejected_batches(self, header, only_unknown=True)
         if not self.log.log_end_offset and origin is AppendOrigin.CLIENT:
             check_first_batch(self, header)
+        if self.space.is_restricted and origin is AppendOrigin.CLIENT:
+            self.check_space(header)
 
         try:
             appended = self.log.append(
@@ -705,6 +714,13 @@ class Partition:
                 self.options.flusher.retry(self)
             self._after_append(last_offset + 1, appended.size)
         return appended
+
+    def check_space(self, header: BatchHeader | None = None) -> None:
+        """Raise `LackOfSpace` if the log directory takes no more records of this replica (directory_space.py)."""
+        error = self.space.current_rejection(self.topic, self.is_leader)
+        if error is not None and not is_stored_already(self, header):
+            self.faults.report(error)
+            raise error
 
     def _unflushed_truncation_error(self) -> ApiError:
         # Kafka also uses this code to make any producer retry.
@@ -785,6 +801,9 @@ class Partition:
         if records:
             if log.unflushed_truncation.is_set and log.failure is None:
                 raise self._unflushed_truncation_error()
+            space = self.space
+            if space.is_restricted:
+                self.check_space()
             try:
                 log.append_as_follower(records, now_ms, file)
             except OSError as error:
@@ -792,6 +811,10 @@ class Partition:
                 raise
             if self.faults.write_failed:
                 self.faults.record_write_success()
+
+            space.unsampled_bytes += len(records)
+            if space.unsampled_bytes >= SAMPLE_BYTES:
+                space.take_sample(self.topic, f"the clients of broker {self.leader}")
 
         committed = min(high_watermark, log.log_end_offset)
         if committed > self.high_watermark:

@@ -16,6 +16,7 @@ from itertools import islice
 import trio
 
 from pykbroker.base.program_log import get_logger
+from pykbroker.base.text.words import format_bytes
 from pykbroker.config.broker import BrokerConfig
 from pykbroker.config.topic import resolve
 from pykbroker.config.topic_settings import NEVER, TopicSettings
@@ -105,6 +106,8 @@ class PartitionSettings:
         if settings != before:
             self._outdated.update(dict.fromkeys(self._partitions_of(topic)))
             self._report_ignored_lz4_level(topic, settings)
+        if before is not None and settings.retention_bytes != before.retention_bytes:
+            self._report_single_segments(topic, settings)
         if settings.flush_ms != (NEVER if before is None else before.flush_ms):
             self.flush_times_changed.set()
 
@@ -121,6 +124,22 @@ class PartitionSettings:
                     settings.compression_lz4_level,
                     topic,
                 )
+
+    def _report_single_segments(self, topic: str, settings: TopicSettings) -> None:
+        """Warn if a new `retention.bytes` frees nothing of a log. A limit of 0 deletes even the last segment."""
+        if settings.retention_bytes <= 0 or "delete" not in settings.cleanup_policy:
+            return
+        for partition in self._partitions_of(topic):
+            segments = partition.log.segments
+            if partition.is_leader and len(segments) == 1 and segments.active.size > settings.retention_bytes:
+                logger.warning(
+                    "retention.bytes=%d frees nothing of %s: its %s are one segment, and only whole segments are deleted."
+                    " To free space now, lower retention.ms or delete records. For new records, lower segment.bytes",
+                    settings.retention_bytes,
+                    partition,
+                    format_bytes(segments.active.size),
+                )
+                return
 
     def update_outdated(self) -> bool:
         """Update one batch of outdated partitions, and return whether more remain."""

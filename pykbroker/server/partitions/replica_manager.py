@@ -57,6 +57,7 @@ from pykbroker.log.recovery.loader import RecoveryNeeded
 from pykbroker.server.partitions.checkpointer import Checkpointer
 from pykbroker.server.partitions.cold_reads import ColdDataLoader
 from pykbroker.server.partitions.damaged_replicas import DamagedReplicas
+from pykbroker.server.partitions.directory_space import DirectorySpaces
 from pykbroker.server.partitions.flush_backlog import FlushBacklogs
 from pykbroker.server.partitions.log_flusher import LogFlusher
 from pykbroker.server.partitions.missing_logs import LogWithheld
@@ -135,6 +136,7 @@ class ReplicaManager:
         self.has_full_disk = trio.Event()  # Set when a write fails for lack of space. Upkeep replaces it.
         self._logged_failures = RepetitionCounter(clock.monotonic_ms)
         self.damaged = DamagedReplicas(image, threads, config.integer("replica.fetch.max.bytes"))
+        self.spaces = DirectorySpaces(log_dirs.files)
         self.options = ReplicaOptions(
             lag_ms=config.integer("replica.lag.time.max.ms"),
             allows_follower_reads=config.text("replica.selector.class") == RACK_AWARE,
@@ -143,6 +145,7 @@ class ReplicaManager:
             follower_timeout_ms=FOLLOWER_TIMEOUT_MARGIN_MS + 2 * config.integer("replica.fetch.wait.max.ms"),
             flusher=self.flusher,
             backlogs=FlushBacklogs(clock),
+            spaces=self.spaces,
             check_isr=lambda topic, index: self.check_isr(self._topics[topic][index]),
             damaged=self.damaged,
             cold_data=ColdDataLoader(session_timeout_ms),
@@ -509,13 +512,15 @@ class ReplicaManager:
         """
         settings = self.settings.resolve(topic.config)
         local_isrs = {each.index: each.isr for each in partitions if self._broker_id in each.replicas}
+        has_no_other_leader = (self._broker_id,) in local_isrs.values()
         try:
             try:
+                if has_no_other_leader:
+                    self._check_space_for_new_logs(topic.name)
                 self.logs.create(topic.name, topic.topic_id, local_isrs, settings)
             except ApiError as error:
                 cause = cast(OSError, error.__cause__)
                 self.on_disk_error(cause)
-                has_no_other_leader = (self._broker_id,) in local_isrs.values()
                 if has_no_other_leader:
                     if self._logged_failures.count(cause.errno):  # Clients retry many times a second.
                         logger.error("Cannot create topic %s: %s", topic.name, error.message)
@@ -527,6 +532,16 @@ class ReplicaManager:
             for index in local_isrs:
                 if not (index in hosted or index in deferred or (topic.name, index) in self._failed):
                     self.logs.delete(topic.name, index)
+
+    def _check_space_for_new_logs(self, topic: str) -> None:
+        """Raise KAFKA_STORAGE_ERROR if no log directory would accept the topic's records. New logs take space too."""
+        rejections = [
+            self.spaces[path].current_rejection(topic, is_leader=True) for path in self._log_dirs.paths
+        ]
+        cause = rejections[0]
+        if cause is not None and None not in rejections:
+            message = f"Cannot create the logs of topic '{topic}': {cause.strerror}"
+            raise ApiError(ErrorCode.KAFKA_STORAGE_ERROR, message) from cause
 
     async def delete_logs(self, topic: str, indexes: Sequence[int]) -> None:
         """Delete the logs of a topic in small batches, so that the image without the topic has little left to do."""
@@ -619,6 +634,8 @@ class ReplicaManager:
         """Apply a change of the broker's configuration."""
         self._set_throttle_rates(config)
         self.settings.reconfigure(config)
+        for space in self.spaces.values():
+            space.wakeup.set()
 
     def _set_throttle_rates(self, config: BrokerConfig) -> None:
         rate = config.integer

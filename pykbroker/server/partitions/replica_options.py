@@ -8,6 +8,7 @@ from typing import NamedTuple
 from pykbroker.core.replication.rejected_batches import RejectedBatches
 from pykbroker.server.partitions.cold_reads import ColdDataLoader
 from pykbroker.server.partitions.damaged_replicas import DamagedReplicas
+from pykbroker.server.partitions.directory_space import DirectorySpaces
 from pykbroker.server.partitions.flush_backlog import FlushBacklogs
 from pykbroker.server.partitions.log_flusher import LogFlusher
 
@@ -21,6 +22,7 @@ class ReplicaOptions(NamedTuple):
     follower_timeout_ms: int  # A live follower fetches more often than this.
     flusher: LogFlusher
     backlogs: FlushBacklogs
+    spaces: DirectorySpaces
     check_isr: Callable[[str, int], None]  # Schedules a check of a partition's ISR.
     damaged: DamagedReplicas
     cold_data: ColdDataLoader

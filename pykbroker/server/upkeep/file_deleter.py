@@ -1,7 +1,7 @@
 """The removal of segment files that have left their logs.
 
-They keep the suffix .deleted for file.delete.delay.ms, unless their disk is full. If their log is abandoned first,
-they go with its directory, or when it is opened again.
+They keep the suffix .deleted for file.delete.delay.ms, unless their disk is full or has a size limit. If their log is
+abandoned first, they go with its directory, or when it is opened again.
 """
 
 from __future__ import annotations
@@ -16,11 +16,14 @@ from pykbroker.log.fencing import LogFiles
 
 logger = get_logger(__name__)
 
+ObsoleteFiles = tuple[LogFiles, Sequence[str]]
+"""The paths of one log's obsolete files."""
+
 
 class FileDeleter:
     def __init__(self, threads: Threads) -> None:
         self._threads = threads
-        self._waiting: dict[object, tuple[LogFiles, Sequence[str]]] = {}
+        self._waiting: dict[object, ObsoleteFiles] = {}
 
     async def delete_later(self, files: LogFiles, paths: Sequence[str], delay_ms: int) -> None:
         """Delete the files of one log after `delay_ms`."""
@@ -35,17 +38,26 @@ class FileDeleter:
         keys = [
             key for key, (_, paths) in self._waiting.items() if paths and paths[0].startswith(f"{log_dir}/")
         ]
-        for files, paths in [self._waiting.pop(key) for key in keys]:
-            await self.delete(files, paths)
+        await self.delete_all([self._waiting.pop(key) for key in keys])
 
     async def delete(self, files: LogFiles, paths: Sequence[str]) -> None:
-        def remove() -> None:
+        if paths:
+            await self.delete_all([(files, paths)])
+
+    async def delete_all(self, obsolete: Sequence[ObsoleteFiles]) -> None:
+        """Delete the files of several logs in one job, because a busy event loop is slow to start the next."""
+        if obsolete:
+            for error in await self._threads.run(_remove, obsolete):
+                logger.error("Failed to remove deleted segments from disk: %s", error)
+
+
+def _remove(obsolete: Sequence[ObsoleteFiles]) -> list[OSError]:
+    errors = []
+    for files, paths in obsolete:
+        try:
             for path in paths:
                 files.unlink(path)
-
-        try:
-            if paths:
-                await self._threads.run(remove)
         except OSError as error:
             if not files.is_revoked:
-                logger.error("Failed to remove deleted segments from disk: %s", error)
+                errors.append(error)
+    return errors

@@ -1,7 +1,8 @@
 """The task that frees full log directories. Kafka has no counterpart, because it stops on a full disk.
 
-A directory is full while it has less than MIN_FREE_BYTES. Its logs are then checked every few seconds, and whatever
-retention or DeleteRecords allows to delete is removed without file.delete.delay.ms:
+A directory is full from when its free space falls below the margin (partitions/directory_space.py) until it is clear of that
+again. Its logs are then checked every few seconds, and so are those of a directory that stays above its size limit.
+Whatever retention or DeleteRecords allows to delete is removed without file.delete.delay.ms:
 
 1. Followers request their leaders' log start offsets, because they have stopped fetching.
 2. Retention deletes the expired segments.
@@ -29,7 +30,7 @@ from pykbroker.config.broker import BrokerConfig
 from pykbroker.log.directories.log_dir import LogDir
 from pykbroker.log.directories.log_manager import LogManager
 from pykbroker.log.segments.segment_shrink import SegmentShrink
-from pykbroker.server.partitions.failed_log_dirs import PROBE_BYTES, directory_of, write_probe
+from pykbroker.server.partitions.failed_log_dirs import directory_of, write_probe
 from pykbroker.server.partitions.partition import Partition
 from pykbroker.server.partitions.replica_manager import ReplicaManager
 from pykbroker.server.upkeep.retention import Retention
@@ -37,17 +38,22 @@ from zk.disk_reserve import OUT_OF_SPACE, DiskReserve
 
 logger = get_logger(__name__)
 
-MIN_FREE_BYTES = PROBE_BYTES
 RESERVE_FILE = "pykbroker.reserve"
 RESERVE_BYTES = 256 * 1024
 MAX_COPY_BYTES = 8 * 1024 * 1024  # Step 3 writes on the event loop.
 CHECK_INTERVAL_S = 5.0
 FULL_INTERVAL_S = 2.0
+MIN_REPORTED_BYTES = 4 * 1024 * 1024  # Fewer deleted bytes in a first segment are not worth a warning.
 MB = 1_000_000
 
 
 class FullDisks:
-    """Watches the free space of the log directories. `config` returns the current broker config."""
+    """Watches the free space of the log directories.
+
+    Args:
+        config: Returns the current broker config.
+        is_over_limit: Returns whether the directory with this path exceeds its size limit.
+    """
 
     def __init__(
         self,
@@ -56,7 +62,9 @@ class FullDisks:
         config: Callable[[], BrokerConfig],
         threads: Threads,
         retention: Retention,
+        is_over_limit: Callable[[str], bool],
     ) -> None:
+        self._is_over_limit = is_over_limit
         self._replicas = replicas
         self._log_dirs = log_dirs
         self._config = config
@@ -99,7 +107,7 @@ class FullDisks:
         path = directory.path
         reserve.size = self._reserve_bytes()
         was_full = path in self._full
-        if await self._threads.run(self._is_full, path, has_failed or was_full):
+        if await self._is_full(path, was_full, probes=has_failed or was_full):
             self._full.add(path)
             for _ in self._replicas.open_deferred():
                 await trio.lowlevel.checkpoint()
@@ -111,24 +119,29 @@ class FullDisks:
             if was_full:
                 self._full.discard(path)
                 logger.warning("Log directory %s is no longer full", path)
+            if self._is_over_limit(path):
+                await self._free_space(path, reserve)
 
-    def _is_full(self, path: str, probes: bool) -> bool:
-        """Return whether a directory is full, in a worker thread. Only a write shows that a quota is exhausted."""
-        files = self._log_dirs.files
+    async def _is_full(self, path: str, was_full: bool, probes: bool) -> bool:
+        """Measure a directory, and return whether it is full. Only a probe shows that a quota is exhausted."""
+        space = self._replicas.spaces[path]
         try:
-            _, usable = files.space(path)
-            if usable >= MIN_FREE_BYTES and probes:
-                write_probe(files, path)
+            await space.refresh(self._threads)
+            is_full = not space.is_clear_of_margin if was_full else space.is_full
+            if probes and not is_full:
+                await self._threads.run(write_probe, self._log_dirs.files, path)
         except OSError as error:
             return error.errno in OUT_OF_SPACE
-        return usable < MIN_FREE_BYTES
+        return is_full
 
     def _log_full(self, directory: LogDir) -> None:
         largest = nlargest(3, directory.logs.values(), key=lambda log: log.size_bytes)
         logger.error(
-            "Log directory %s is full; its largest logs are %s. To free space, delete a topic or records, or lower"
-            " retention.ms or retention.bytes. Retention now runs every %g s, and deletes only whole segments",
+            "Log directory %s is full, and rejects the records of the topics that fill it. %s. Its largest logs are %s."
+            " To free space, delete a topic or records, or lower retention.ms or retention.bytes. Retention now runs every"
+            " %g s, and deletes only whole segments",
             directory.path,
+            self._replicas.spaces[directory.path].describe_main_writer(),
             ", ".join(
                 f"{log.topic}-{log.partition} ({log.size_bytes / MB:.1f} MB in {pluralize(len(log.segments), 'segment')})"
                 for log in largest
@@ -193,7 +206,7 @@ class FullDisks:
         """Log once for each segment why its deleted records still take much space."""
         deleted = shrink.end - shrink.size
         base_offset = shrink.segment.base_offset
-        if deleted >= MIN_FREE_BYTES and self._too_large.get(partition) != base_offset:
+        if deleted >= MIN_REPORTED_BYTES and self._too_large.get(partition) != base_offset:
             self._too_large[partition] = base_offset
             segments = partition.log.segments
             logger.warning(

@@ -77,7 +77,7 @@ class Retention:
                         await self._time.compare()
                     while True:
                         has_more = self._delete_expired(partition)
-                        if paths := _take_deleted_files(partition):
+                        if paths := partition.log.take_files_to_delete():
                             delay_ms = partition.settings.file_delete_delay_ms
                             nursery.start_soon(
                                 self._deleter.delete_later, partition.log.files, paths, delay_ms
@@ -100,7 +100,7 @@ class Retention:
             has_more = is_all_deleted or not has_nothing_to_delete(log, self._clock.now_ms())
             while has_more:
                 has_more = self._delete_expired(partition, reserve)
-                if paths := _take_deleted_files(partition):
+                if paths := partition.log.take_files_to_delete():
                     await self._deleter.delete(partition.log.files, paths)
                     reserve.fill()
                 has_more = has_more or await self._check_timestamps(partition)
@@ -195,8 +195,3 @@ class Retention:
         if token.is_current:
             check.end()
         return segment.size == scanned_size
-
-
-def _take_deleted_files(partition: Partition) -> list[str]:
-    paths, partition.log.files_to_delete = partition.log.files_to_delete, []
-    return paths

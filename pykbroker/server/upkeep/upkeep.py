@@ -2,7 +2,7 @@
 
 There is one task each for time-based flushes, the tails of followers, checkpoints, producer expiration, the removal of
 deleted logs, config updates, log directory moves, offline logs, missing log directories, new damage markers, full disks,
-retention (retention.py) and compaction (log_cleaner.py). Slow work runs in worker threads.
+each directory's size limit, retention (retention.py) and compaction (log_cleaner.py). Slow work runs in worker threads.
 """
 
 from __future__ import annotations
@@ -30,6 +30,8 @@ from pykbroker.server.upkeep.new_markers import watch_new_markers
 from pykbroker.server.upkeep.pauses import MIN_INTERVAL_MS, interval_seconds, pause
 from pykbroker.server.upkeep.retention import Retention
 from pykbroker.server.upkeep.retention_clock import RetentionClock, ServerTime
+from pykbroker.server.upkeep.size_limit.limiter import SizeLimiter
+from pykbroker.server.upkeep.size_limit.reports import GroupLosses
 
 logger = get_logger(__name__)
 
@@ -65,7 +67,21 @@ class Upkeep:
         self._deleter = FileDeleter(threads)
         time = RetentionClock(clock, server_time, self._jumps)
         self._retention = Retention(lambda: list(replicas), config, clock, threads, time, self._deleter)
-        self.full_disks = FullDisks(replicas, log_dirs, config, threads, self._retention)
+        self.group_losses = GroupLosses()
+        self.size_limiters = {
+            path: SizeLimiter(
+                replicas.spaces[path], replicas, config, clock, self._deleter, self.group_losses
+            )
+            for path in log_dirs.paths
+        }
+        self.full_disks = FullDisks(
+            replicas,
+            log_dirs,
+            config,
+            threads,
+            self._retention,
+            lambda path: self.size_limiters[path].is_over_limit,
+        )
         self.moves = LogMoves(replicas, log_dirs, clock, threads)
         self._missing = MissingLogDirs(
             log_dirs, threads, replicas.on_directory_missing, replicas.on_disk_recovered
@@ -86,6 +102,8 @@ class Upkeep:
             nursery.start_soon(self._missing.run)
             nursery.start_soon(watch_new_markers, self._replicas, self._log_dirs, self._threads)
             nursery.start_soon(self.full_disks.run)
+            for limiter in self.size_limiters.values():
+                nursery.start_soon(limiter.run)
             nursery.start_soon(self._run_retention)
             nursery.start_soon(self._run_cleaner)
 

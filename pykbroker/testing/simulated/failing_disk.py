@@ -20,6 +20,7 @@ import trio
 
 from pykbroker.base.machine.files import Buffer, File, FileLock, Files
 from pykbroker.base.machine.threads import OnDone, ReadinessPoller, Worker
+from pykbroker.log.directories.log_dir import LOCK
 from pykbroker.testing.simulated.disk import MemoryDisk, failure
 from pykbroker.testing.simulated.threads import InlineThreads
 
@@ -131,6 +132,9 @@ class FailingFiles:
         total, usable = self._files.space(path)
         if self._faults.is_full and path.startswith(self._log_dirs):
             usable = 0
+            # The broker measures this file only for a write, which it then rejects.
+            if path.endswith(f"/{LOCK}"):
+                self._faults.hits["is_full"] += 1
         return total, usable
 
     def check_write(self, path: str) -> bool:

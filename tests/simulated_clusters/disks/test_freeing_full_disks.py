@@ -14,22 +14,18 @@ from tests.support.world import full_disks
 from tests.support.world.admin import create_topic_on
 from tests.support.world.cluster import Cluster
 from tests.support.world.decorators import in_world
-from tests.support.world.full_disks import EXPIRY_S, LARGE_SEGMENT_BYTES, MEANS, SMALL_SEGMENT_BYTES
+from tests.support.world.full_disks import (
+    EXPIRY_S,
+    LARGE_SEGMENT_BYTES,
+    MEANS,
+    SMALL_SEGMENT_BYTES,
+    SingleBroker,
+)
 from tests.support.world.voters import VotingCluster
 from wire.messages.metadata import MetadataRequestTopic
 from wire.records.record import Record, build_batch
 
 SETTINGS = {"min.insync.replicas": "2", "log.retention.ms": "-1"}
-
-
-class SingleBroker(Cluster):
-    """One broker with the embedded metadata store."""
-
-    def new_broker(self, broker_id, overrides=None):
-        self.settings.pop("zookeeper.connect", None)
-        self.settings["default.replication.factor"] = "1"
-        return super().new_broker(broker_id)
-
 
 LAYOUTS = {"single": (SingleBroker, 1), "zookeeper": (Cluster, 3), "voters": (VotingCluster, 3)}
 

@@ -8,17 +8,28 @@ from contextlib import suppress
 import trio
 
 from tests.support.world.admin import TOPIC, alter_config, delete_records
+from tests.support.world.client import send_batch
 from tests.support.world.cluster import Cluster
 from wire.errors import ErrorCode
 from wire.records.record import Record, build_batch
 
 # The simulation deletes the topics with this prefix after it has filled the disks with them.
 BULK_PREFIX = "bulk-"
-FREE_BYTES = 9_000_000
+FREE_BYTES = 13_000_000  # The broker keeps 4 MiB of that as its margin.
 EXPIRY_S = 150
 MEANS = ("retention.ms", "retention.bytes", "expiry", "DeleteRecords", "DeleteTopics")
 SMALL_SEGMENT_BYTES, LARGE_SEGMENT_BYTES = 1_100_000, 1 << 30
 LOST_CONNECTION = (OSError, trio.BrokenResourceError)
+
+
+class SingleBroker(Cluster):
+    """One broker with the embedded metadata store."""
+
+    def new_broker(self, broker_id, overrides=None):
+        self.settings.pop("zookeeper.connect", None)
+        self.settings |= {name: "1" for name in self.settings if name.endswith("replication.factor")}
+        self.settings["default.replication.factor"] = "1"
+        return super().new_broker(broker_id)
 
 
 def topic_settings(means: str, segment_bytes: int) -> dict[str, str]:
@@ -32,7 +43,7 @@ def topic_settings(means: str, segment_bytes: int) -> dict[str, str]:
 async def fill(
     cluster: Cluster, topic: str, brokers: Iterable[int], acks: int = -1, timestamp_ms: int | None = None
 ) -> None:
-    """Limit the disks of these brokers, and write to the topic until the limit is reached.
+    """Limit the disks of these brokers, and write to the topic until they reject it. Other programs then take the margin.
 
     The records have `timestamp_ms`, or by default the time at which they are sent.
     """
@@ -47,7 +58,7 @@ async def fill(
                     await cluster.leader(topic), topic, batch, acks=acks, timeout_ms=1000
                 )
     for disk in disks:
-        if disk.room(FREE_BYTES) < FREE_BYTES // 3:  # A follower that lags has too little to free.
+        if disk.room(FREE_BYTES) < FREE_BYTES // 2:  # A follower that lags has too little to free.
             disk.capacity = disk.used_bytes
 
 
@@ -73,3 +84,22 @@ async def _request(cluster: Cluster, topic: str, means: str) -> int:
         response = await cluster.request_controller("DeleteTopics", 5, topic_names=[topic], timeout_ms=10_000)
         return response.responses[0].error_code
     return await alter_config(cluster, min(cluster.brokers), TOPIC, topic, means, "1000")
+
+
+async def write(
+    cluster: Cluster, topic: str, size: int = 200_000, index: int = 0, client_id: str = "test"
+) -> ErrorCode:
+    """Send one batch with `acks=all`, without retries, and return its error code."""
+    batch = build_batch([Record(0, cluster.record_time_ms(), None, bytes(size))])
+    async with await cluster.connect(await cluster.leader(topic, index), client_id) as client:
+        row = await send_batch(client, topic, batch, index, timeout_ms=10_000)
+    return ErrorCode(row.error_code)
+
+
+async def flood(cluster: Cluster, topic: str, megabytes: int, partitions: int = 1) -> set[ErrorCode]:
+    """Write as the client `runaway`, at about 10 MB/s, and return the error codes."""
+    codes = set()
+    for number in range(5 * megabytes):
+        codes.add(await write(cluster, topic, index=number % partitions, client_id="runaway"))
+        await trio.sleep(0.02)
+    return codes

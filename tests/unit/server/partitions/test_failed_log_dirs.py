@@ -10,8 +10,10 @@ from unittest.mock import AsyncMock
 import pytest
 import trio
 
+from pykbroker.server.partitions.directory_space import DirectorySpace
 from pykbroker.server.partitions.failed_log_dirs import FailedLogDirs
 from pykbroker.server.partitions.partition import Partition
+from pykbroker.testing.simulated.disk import MemoryDisk
 from pykbroker.testing.simulated.world import MemoryWorld
 from tests.support.world.decorators import in_world
 from zk.errors import ConnectionLoss, SessionExpired
@@ -24,8 +26,16 @@ class Replica(SimpleNamespace):
 def replica() -> Any:
     """Return a stand-in for a partition that has two replicas."""
     log = SimpleNamespace(path="/data/t-0", failure=None)
+    space = DirectorySpace(MemoryDisk(), "/data")
     return Replica(
-        topic="t", index=0, replicas=(0, 1), isr=(0, 1), is_offline=False, unreadable_from=None, log=log
+        space=space,
+        topic="t",
+        index=0,
+        replicas=(0, 1),
+        isr=(0, 1),
+        is_offline=False,
+        unreadable_from=None,
+        log=log,
     )
 
 
