@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import random
+
 import pytest
 import trio
 
@@ -13,7 +15,7 @@ from tests.support.world.cluster import Cluster
 from tests.support.world.decorators import in_world
 from tests.support.world.full_disks import SingleBroker, flood, write
 from tests.support.world.share_member import ShareMember, configure_group
-from tests.support.world.transactional import TransactionalProducer
+from tests.support.world.transactional import ClusterClient, TransactionalProducer
 from wire.errors import ErrorCode
 
 LIMIT = 8_000_000
@@ -230,3 +232,44 @@ async def test_retention_bytes_that_frees_nothing_is_logged(world, caplog):
             await alter_config(cluster, 0, TOPIC, topic, "retention.bytes", "500000")
     (message,) = [each for each in caplog.messages if "frees nothing" in each]
     assert message.startswith("retention.bytes=500000 frees nothing of whole-0: its 2.0 MB are one segment")
+
+
+@pytest.mark.slower(keep=1)
+@pytest.mark.parametrize("seed", range(2))
+@in_world(delay_s=0.001, within_s=3000)
+async def test_only_the_oldest_records_of_the_largest_topic_are_lost_through_crashes(world, seed):
+    rng = random.Random(seed)
+    async with Cluster.running(world, 3, **LIMITED | {SETTING: "3000000"}) as cluster:
+        # The records have timestamp 0, so only these settings keep retention away from them.
+        limited_by_size = {"retention.ms": "-1", "retention.bytes": str(1 << 40)}
+        await create_topics(cluster, orders=limited_by_size, debug=limited_by_size)
+        acknowledged = {"orders": {}, "debug": {}}
+
+        async def keep_writing(topic, size):
+            while True:
+                value = rng.randbytes(8).ljust(size)
+                acknowledged[topic][await cluster.produce(topic, value)] = value
+                await trio.sleep(0.2)
+
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(keep_writing, "orders", 10)
+            nursery.start_soon(keep_writing, "debug", 100_000)
+            for _ in range(5):
+                await trio.sleep(rng.uniform(3, 10))
+                victims = rng.sample(sorted(cluster.brokers), rng.choice([1, 1, 3]))
+                for victim in victims:
+                    cluster.kill(victim, rng)
+                await trio.sleep(rng.uniform(0, 10))
+                await cluster.start(*victims)
+                await cluster.wait_until_in_sync("orders", "debug")
+            nursery.cancel_scope.cancel()
+        await trio.sleep(10)
+
+        reader = ClusterClient(cluster)
+        assert acknowledged["orders"].items() <= set(await reader.read_committed("orders"))
+        (start,) = {log_start(cluster, "debug", each) for each in cluster.brokers}
+        kept = {offset: value for offset, value in acknowledged["debug"].items() if offset >= start}
+        assert start > 0
+        assert len(kept) >= 20
+        assert kept.items() <= set(await reader.read_committed("debug", from_offset=start))
+        assert max(stored_bytes(cluster, each) for each in cluster.brokers) < 4_000_000
