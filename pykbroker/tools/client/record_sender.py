@@ -114,10 +114,9 @@ class RecordSender:
     ) -> None:
         """`overrides` are producer settings under Kafka's names. `unit` is what messages call one input."""
         self.rejected = 0
-        self._queued = (
-            0  # the records that librdkafka has taken, without those that it has reported as failed
-        )
         self.written = 0
+        # The records that librdkafka has taken, without those that it has reported as failed
+        self._queued = 0
         self._topic, self._unit = topic, unit
         self._outage = OutageNotifier("Unsent records are kept until one is back.")
         self._clock = SystemClock()
