@@ -1,7 +1,7 @@
 """A blocking Kafka client for the commands, the web console and `tap`. Kafka counterpart: AdminClient.
 
 connection       one connection to a broker: TLS, SASL and timeouts
-cluster          request routing to any broker, a leader, the controller or a coordinator
+cluster          request routing to any broker, a leader, the controller or a coordinator, over `broker_connections`
 retries          the rule by which every request is repeated; `request_effects` says which may be
 settings         client settings; `setting_names` maps the names that other clients use
 *_requests       requests about topics, groups, configs, quotas, ACLs and transactions

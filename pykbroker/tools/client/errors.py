@@ -75,10 +75,6 @@ class BrokerUnavailable(CommandError):
         super().__init__(message, ExitCode.UNAVAILABLE)
 
 
-class AdvertisedAddressUnreachable(BrokerUnavailable):
-    """A broker cannot be reached at its advertised address, so the request was not sent."""
-
-
 def print_notice(text: str) -> None:
     """Print a notice on standard error. It may contain untrusted text, and keeps its tabs and newlines."""
     click.echo(escape_lines(text), err=True)
@@ -161,14 +157,12 @@ def lost_broker_error(error: Exception, address: str) -> BrokerUnavailable:
     )
 
 
-def advertised_address_error(
-    node: int, address: str, bootstrap: str, error: Exception
-) -> AdvertisedAddressUnreachable:
+def advertised_address_error(node: int, address: str, bootstrap: str, error: Exception) -> BrokerUnavailable:
     """Explain that a broker is unreachable at the address that the bootstrap broker returned for it."""
     reason = without_source_location(error)
     cause = f"{bootstrap} responds, but broker {node} is advertised at {address}, which cannot be reached: {reason}"
     fix = "that broker is down, or its advertised.listeners is wrong"
-    return AdvertisedAddressUnreachable(f"{cause}; {fix}")
+    return BrokerUnavailable(f"{cause}; {fix}")
 
 
 def is_misconfiguration(error: Exception) -> bool:

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from pykbroker.tools.client import TopicPartition
-from pykbroker.tools.client.cluster import Cluster, Versions
+from pykbroker.tools.client.cluster import Cluster
 from pykbroker.tools.client.errors import require_success
 from pykbroker.tools.client.retries import RetryRule
 from wire.errors import ErrorCode
@@ -91,10 +91,6 @@ def send_to_coordinators(
     rule = RetryRule(describe="group {}".format, rows=lambda row: [row])
     rows = cluster.send_by_key(groups, locate, send, rule).results
     return {name: (coordinators[name], row) for name, row in rows.items()}
-
-
-def send_to_coordinator(cluster: Cluster, name: str, request: Any, versions: Versions | None = None) -> Any:
-    return cluster.send_to_coordinator(name, request, versions)
 
 
 def is_described(row: Any, name: str) -> bool:

@@ -10,6 +10,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from operator import attrgetter
 from typing import NamedTuple
 
+from pykbroker.base.machine.clock import SystemClock
 from pykbroker.tools.client import TopicPartition
 from pykbroker.tools.client.cluster import Cluster
 from pykbroker.tools.client.errors import CommandError, NotFound, broker_error, damaged_batch_error
@@ -32,6 +33,7 @@ from wire.records.visible import merged_visible_batches, next_fetch_offset
 FETCH_MAX_BYTES = 8 * 1024 * 1024
 PARTITION_MAX_BYTES = 1024 * 1024
 MAX_WAIT_MS = 500
+MAX_STALL_MS = 300_000
 RUN_RECORDS = 10_000  # A run takes no further batch once it has this many records.
 NO_TOPIC_ID = bytes(16)
 TOPIC_ID_VERSIONS = (4, 18)
@@ -106,6 +108,8 @@ class RecordReader:
         self._skips_deleted = skips_deleted
         self._leaders: dict[TopicPartition, int] = {}
         self._topic_id = NO_TOPIC_ID
+        self._clock = SystemClock()
+        self._stalled_since_ms: int | None = None
 
     def unfinished_partitions(self) -> list[int]:
         """Return the partitions that have not been read to their end."""
@@ -149,7 +153,7 @@ class RecordReader:
 
         with cluster.retrier.using(cluster.retrier.policy.for_transfer()):
             rows = send_to_leaders(cluster, leaders, send, find_leaders=self._find_leaders)
-        return [
+        fetched = [
             self._process_partition(
                 PartitionData(partition_index=number, error_code=row.error_code)
                 if isinstance(row, Leaderless)
@@ -157,6 +161,23 @@ class RecordReader:
             )
             for (_, number), row in rows.items()
         ]
+        self._require_progress(fetched)
+        return fetched
+
+    def _require_progress(self, fetched: Sequence[FetchedBatches]) -> None:
+        """Give up if the leaders keep accepting the fetches, but return nothing before the ends."""
+        unfinished = self.unfinished_partitions()
+        now_ms = self._clock.monotonic_ms()
+        if self._ends is None or not unfinished or any(each.data for each in fetched):
+            self._stalled_since_ms = None
+        elif self._stalled_since_ms is None:
+            self._stalled_since_ms = now_ms
+        elif now_ms - self._stalled_since_ms >= MAX_STALL_MS:
+            number = unfinished[0]
+            raise CommandError(
+                f"{self._topic}-{number}: the leader has returned nothing at offset {self.positions[number]} for"
+                f" {MAX_STALL_MS // 1000} s, although the log ended at {self._ends[number]}; it may have been truncated"
+            )
 
     def _find_leaders(self, cluster: Cluster, partitions: list[TopicPartition]) -> dict[TopicPartition, int]:
         (topic,) = require_topics(cluster, [self._topic])

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Mapping
 from pykbroker.tools.client import TopicPartition
 from pykbroker.tools.client.cluster import Cluster
 from pykbroker.tools.client.errors import error_of, require_success
-from pykbroker.tools.client.group_requests import CommittedOffset, send_to_coordinator
+from pykbroker.tools.client.group_requests import CommittedOffset
 from pykbroker.tools.client.topic_lookup import group_by_topic
 from wire.messages.alter_share_group_offsets import (
     AlterShareGroupOffsetsRequest,
@@ -34,7 +34,7 @@ def start_offsets(
     """
     group = DescribeShareGroupOffsetsRequestGroup(group_id=name, topics=None)
     request = DescribeShareGroupOffsetsRequest(groups=[group])
-    response = send_to_coordinator(cluster, name, request)
+    response = cluster.send_to_coordinator(name, request)
     (row,) = response.groups
     require_success(row, f"cannot fetch the offsets of group {name}")
     if not skip_errors:
@@ -66,7 +66,7 @@ def set_start_offsets(cluster: Cluster, name: str, offsets: Mapping[TopicPartiti
         for topic, numbers in group_by_topic(offsets).items()
     ]
     request = AlterShareGroupOffsetsRequest(group_id=name, topics=topics)
-    response = send_to_coordinator(cluster, name, request)
+    response = cluster.send_to_coordinator(name, request)
     require_success(response, f"group {name}", "READ")
     for row in response.responses:
         for each in row.partitions:
@@ -78,7 +78,7 @@ def delete_start_offsets(cluster: Cluster, name: str, topics: Iterable[str]) -> 
     """Delete the start offsets of topics. Return each topic's error message, or None on success."""
     rows = [DeleteShareGroupOffsetsRequestTopic(topic_name=topic) for topic in topics]
     request = DeleteShareGroupOffsetsRequest(group_id=name, topics=rows)
-    response = send_to_coordinator(cluster, name, request)
+    response = cluster.send_to_coordinator(name, request)
     require_success(response, f"group {name}", "DELETE")
     return {
         row.topic_name: (row.error_message or error_of(row.error_code).meaning) if row.error_code else None

@@ -8,7 +8,8 @@ from typing import TypeVar
 
 from pykbroker.base.text.addresses import format_address
 from pykbroker.server.peers.client_ids import OBSERVER_CLIENT_ID
-from pykbroker.tools.client.cluster import Cluster, ConnectedBroker, bootstrap_addresses
+from pykbroker.tools.client.broker_connections import ConnectedBroker, bootstrap_addresses
+from pykbroker.tools.client.cluster import Cluster
 from pykbroker.tools.client.connection import ConnectionOptions
 from pykbroker.tools.client.errors import BrokerUnavailable
 from pykbroker.tools.client.retries import SETTLE_TIMEOUT_MS, RetryPolicy

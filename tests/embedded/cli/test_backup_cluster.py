@@ -135,12 +135,13 @@ def test_topic_without_a_leader_keeps_its_previous_records_and_continues_later(s
 
 def test_broker_that_fails_during_a_run_is_waited_for_only_once(site, monkeypatch):
     with Cluster(3) as site.old:
+        # Without retries, the loss of the bootstrap broker would also fail a topic of another broker.
+        bootstrap, failing, _ = site.old.brokers
+        lost = ["c", "d"]
         for name in "abcd":
             site.old.create_topic(name, replication_factor=1)
+            site.old.move_leader(name, to=failing if name in lost else bootstrap)
             site.old.produce(name, "x")
-        leaders = {name: site.old.leader_id(name) for name in "abcd"}
-        failing = max(leaders.values(), key=list(leaders.values()).count)
-        lost = [name for name, leader in leaders.items() if leader == failing]
 
         def kill_broker():
             site.old.kill(failing)

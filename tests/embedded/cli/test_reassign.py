@@ -63,14 +63,14 @@ def test_request_is_resent_after_not_controller(cluster: Cluster, monkeypatch: p
     with ClusterClient.bootstrap(cluster.bootstrap_servers, None) as client:
         node_ids, found = client.nodes(), client.controller
         other = next(node for node in node_ids if node != found)
-        original_send = client.send
+        original_send = client.send_once
 
-        def reject_on_other_node(request: Any, node: int | None = None, versions: Any = None) -> Any:
+        def reject_on_other_node(request: Any, node: int | None = None, *options: Any) -> Any:
             if node == other:
                 return ListPartitionReassignmentsResponse(error_code=ErrorCode.NOT_CONTROLLER)
-            return original_send(request, node, versions)
+            return original_send(request, node, *options)
 
-        monkeypatch.setattr(client, "send", reject_on_other_node)
+        monkeypatch.setattr(client, "send_once", reject_on_other_node)
         client.controller = other
         assert list_reassignments(client) == {}
         assert client.controller == found

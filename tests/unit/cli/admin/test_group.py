@@ -21,7 +21,7 @@ from pykbroker.tools.client import group_offsets
 from pykbroker.tools.client.cluster import Cluster
 from pykbroker.tools.client.errors import CommandError
 from pykbroker.tools.client.group_offsets import MAX_OFFSETS_PER_COMMIT, commit
-from pykbroker.tools.client.group_requests import MAX_GROUPS_PER_REQUEST, send_to_coordinator
+from pykbroker.tools.client.group_requests import MAX_GROUPS_PER_REQUEST
 from pykbroker.tools.client.offset_target import Target, disambiguate, parse_target
 from tests.support.cli.fixtures import Run
 from tests.support.cli.groups import active_consumer, create_lagging_group
@@ -286,7 +286,7 @@ def test_streams_group_is_described(run: Run, broker: Broker) -> None:
         warmup_tasks=[],
     )
     with closing(Cluster.bootstrap(broker.bootstrap_servers, None)) as cluster:
-        response = send_to_coordinator(cluster, "application", request)
+        response = cluster.send_to_coordinator("application", request)
     assert response.error_code == 0
     (shown,) = run("group", "describe", "application", "--output", "json").json
     assert (shown["state"], shown["assignor"], len(shown["members"])) == ("Stable", "sticky", 1)

@@ -322,14 +322,14 @@ def test_start_offset_that_cannot_be_read_is_reported_and_stays(site, monkeypatc
     with Cluster.bootstrap(site.old.bootstrap_servers, None) as cluster:
         share_group_requests.set_start_offsets(cluster, "workers", {("orders", 0): 1})
     site.backup()
-    send = share_group_requests.send_to_coordinator
+    send = Cluster.send_to_coordinator
 
     def fail_partition(*arguments):
         response = send(*arguments)
         response.groups[0].topics[0].partitions[0].error_code = ErrorCode.UNKNOWN_SERVER_ERROR
         return response
 
-    monkeypatch.setattr(share_group_requests, "send_to_coordinator", fail_partition)
+    monkeypatch.setattr(Cluster, "send_to_coordinator", fail_partition)
     assert "The groups were not saved" in site.backup(code=1).err
     assert [each.offset for each in site.generations()[0].offsets] == [1]
 

@@ -11,9 +11,10 @@ from types import SimpleNamespace
 import pytest
 
 from pykbroker.testing import Broker, Fault
-from pykbroker.tools.client import retries
+from pykbroker.tools.client import record_reader, retries
 from pykbroker.tools.client.cluster import Cluster
 from pykbroker.tools.client.connection import BrokerConnection
+from pykbroker.tools.client.errors import CommandError
 from pykbroker.tools.client.group_offsets import commit, committed_offsets
 from pykbroker.tools.client.topic_requests import delete_topics
 from tests.support.cli.fixtures import Run
@@ -197,6 +198,19 @@ def test_rejected_fetches_are_reported_once_and_end_the_command(
     assert notice.startswith("orders-0: ")
     assert notice.endswith("(NOT_LEADER_OR_FOLLOWER). Retrying for up to 300 s.")
     assert "orders-0 at offset 0" in error
+
+
+def test_reader_gives_up_before_an_end_that_the_log_no_longer_has(
+    broker: Broker, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(record_reader, "MAX_STALL_MS", 0)
+    monkeypatch.setattr(record_reader, "MAX_WAIT_MS", 0)
+    broker.produce("orders", "a")
+    with Cluster.bootstrap(broker.bootstrap_servers, None) as cluster:
+        reader = record_reader.RecordReader(cluster, "orders", {0: 0}, {0: 2})
+        assert [len(reader.poll()), len(reader.poll())] == [1, 0]
+        with pytest.raises(CommandError, match="orders-0: the leader has returned nothing at offset 1"):
+            reader.poll()
 
 
 def test_retry_waits_for_the_throttle_time(run: Run, broker: Broker, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -12,7 +12,6 @@ import pytest
 
 from pykbroker.testing import Broker
 from pykbroker.tools.client.cluster import Cluster
-from pykbroker.tools.client.group_requests import send_to_coordinator
 from tests.support.cli.fixtures import CommandResult, Run
 from tests.support.cli.groups import active_consumer, create_lagging_group
 from wire.messages.streams_group_heartbeat import (
@@ -185,7 +184,7 @@ def test_kafka_streams_groups_manages_a_streams_group(run: Run, broker: Broker) 
         warmup_tasks=[],
     )
     with closing(Cluster.bootstrap(broker.bootstrap_servers, None)) as cluster:
-        response = send_to_coordinator(cluster, "app", request)
+        response = cluster.send_to_coordinator("app", request)
         assert response.error_code == 0, response.error_message
     script = "kafka-streams-groups"
     assert run(script, "--list").out == "app\n"
