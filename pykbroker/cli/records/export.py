@@ -4,46 +4,38 @@ from __future__ import annotations
 
 import os
 import sys
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager
-from typing import IO, TYPE_CHECKING, NamedTuple, TypeAlias
+from typing import IO, TYPE_CHECKING, TypeAlias
 
 from pykbroker.base.installation.collector import rare_collections
 from pykbroker.base.text.words import pluralize
 from pykbroker.cli.common.client_options import CLUSTER, YES, Cluster, confirm
 from pykbroker.cli.common.command_tree import command
 from pykbroker.cli.common.decoded_records import decoded_fields, registry_client, schema_registry
-from pykbroker.cli.common.options import argument, flag, option
+from pykbroker.cli.common.options import flag, option
 from pykbroker.cli.common.progress import Progress
 from pykbroker.cli.common.tables import print_rows
+from pykbroker.cli.records.selection_options import TOPICS, UNTIL, WHERE
 from pykbroker.tools.client.errors import CommandError, print_notice
-from pykbroker.tools.client.offset_target import parse_target, resolve_target
-from pykbroker.tools.client.read_ends import ReadableEnds, readable_ends, require_stable
+from pykbroker.tools.client.read_ends import readable_ends, require_stable
+from pykbroker.tools.client.read_ranges import Ranges, resolve_ranges
 from pykbroker.tools.client.record_files.atomic_files import atomic_paths, is_stream
 from pykbroker.tools.client.record_files.parquet_file import ParquetFile
 from pykbroker.tools.client.record_files.segment_files import SegmentFiles
 from pykbroker.tools.client.record_reader import RecordReader
-from pykbroker.tools.client.topic_lookup import await_leaders, require_topics, select_partitions
+from pykbroker.tools.client.topic_lookup import await_leaders, select_partitions
+from pykbroker.tools.client.topic_patterns import find_topics, is_one_topic
+from pykbroker.tools.decoding.selection import Selection
 from wire.records.json_lines import to_json_line
 
 if TYPE_CHECKING:
     from pykbroker.tools.registry.values.client import RegistryClient
-    from wire.messages.metadata import MetadataResponseTopic
 
     ExportFile: TypeAlias = "JsonLinesFile | ParquetFile | SegmentFiles"
 
 EXTENSIONS = {".jsonl": "jsonl", ".ndjson": "jsonl", ".json": "jsonl", ".parquet": "parquet"}
 FORMATS = ("jsonl", "parquet", "segments")
-
-
-class Range(NamedTuple):
-    """The offsets to export from one partition. The end is exclusive."""
-
-    begin: int
-    end: int
-
-
-Ranges = Mapping[int, Range]
 
 
 class JsonLinesFile:
@@ -81,7 +73,7 @@ class JsonLinesFile:
 )
 @rare_collections()
 def export(
-    topics: tuple[str, ...] = argument("TOPIC..."),
+    arguments: tuple[str, ...] = TOPICS,
     target: str = option(
         "--to FILE|DIR",
         "The output file, or - to print JSON Lines. Several topics, or segments, need a directory.",
@@ -94,11 +86,8 @@ def export(
         "An offset, -N for the last N of each partition, or a time such as 2026-12-20T08:00.",
         shown_default="beginning",
     ),
-    until: str = option(
-        "WHERE",
-        "The first offset or time that is not exported, in the same forms as --from.",
-        shown_default="end",
-    ),
+    until: str | None = UNTIL,
+    conditions: tuple[str, ...] = WHERE,
     partitions: tuple[int, ...] = option(
         "--partition N", "Export only this partition; may be repeated. [all]"
     ),
@@ -116,11 +105,17 @@ def export(
     """Export the records of topics to files.
 
     JSON Lines and Parquet use one file per topic. Segments are Kafka's log files, in one directory per partition. A
-    file appears only when it is complete.
+    file appears only when it is complete. A TOPIC may be a pattern such as 'orders*'.
     """
-    file_format, paths = plan_files(target, format, topics)
-    schemas = registry_client(registry) if file_format == "jsonl" else None
-    metadata = [select_partitions(topic, partitions) for topic in require_topics(cluster, topics)]
+    file_format, is_directory = plan_files(target, format, is_one_topic(arguments))
+    if conditions and file_format == "segments":
+        raise CommandError(
+            "--where: segments keep their batches unchanged; give another --format", exit_code=2
+        )
+    schemas = registry_client(registry) if file_format == "jsonl" or conditions else None
+    selection = Selection(conditions, schemas)
+    metadata = [select_partitions(topic, partitions) for topic in find_topics(cluster, arguments)]
+    paths = file_paths(target, file_format, is_directory, [topic.name or "" for topic in metadata])
     metadata = await_leaders(cluster, metadata)
     ends = readable_ends(cluster, metadata)
     ranges = resolve_ranges(cluster, metadata, start, until, ends)
@@ -166,63 +161,43 @@ def export(
             with export_file(
                 file_format, target, paths.get(topic), topic, topic_ranges, not uncommitted, schemas
             ) as file:
-                count = copy_records(cluster, topic, topic_ranges, file, committed_only)
+                count = copy_records(cluster, topic, topic_ranges, file, committed_only, selection)
         except (KeyboardInterrupt, SystemExit):
             print_notice(f"Interrupted: {topic} was not exported.")
             raise
         destination = f" to {paths.get(topic, target)}" if target != "-" else ""
         print_notice(f"{pluralize(count, 'record')} exported from {topic}{destination}")
+    if conditions:
+        print_notice(selection.summary())
     ends.require_certain("the export may be incomplete")
 
 
-def plan_files(target: str, given: str | None, topics: Sequence[str]) -> tuple[str, dict[str, str]]:
-    """Return the format and each topic's file. Segments and standard output have no file. `given` is --format."""
+def plan_files(target: str, given: str | None, is_one: bool) -> tuple[str, bool]:
+    """Return the format, and whether the target is a directory. `given` is --format, and `is_one` means one topic."""
     extension = os.path.splitext(target)[1]
-    is_directory = target.endswith("/") or os.path.isdir(target) or len(topics) > 1
-    if target == "-" and (given not in (None, "jsonl") or len(topics) > 1):
+    is_directory = target.endswith("/") or os.path.isdir(target) or not is_one
+    if target == "-" and (given not in (None, "jsonl") or not is_one):
         raise CommandError("--to -: standard output takes only JSON Lines of one topic", exit_code=2)
-    if len(topics) > 1 and extension in EXTENSIONS and not os.path.isdir(target):
+    if not is_one and extension in EXTENSIONS and not os.path.isdir(target):
         raise CommandError(f"--to {target}: several topics need a directory, such as backup/", exit_code=2)
     if given is None and extension and target != "-" and not is_directory and extension not in EXTENSIONS:
         raise CommandError(
             f"--to {target}: unknown extension; give --format jsonl, parquet or segments", exit_code=2
         )
     file_format = given or ("jsonl" if is_directory else EXTENSIONS.get(extension, "jsonl"))
+    return file_format, is_directory
+
+
+def file_paths(target: str, file_format: str, is_directory: bool, topics: Sequence[str]) -> dict[str, str]:
+    """Return each topic's file. Segments and standard output have none."""
     if file_format == "segments" or target == "-":
-        return file_format, {}
+        return {}
     files = [os.path.join(target, f"{topic}.{file_format}") for topic in topics] if is_directory else [target]
-    return file_format, dict(zip(topics, files, strict=True))
+    return dict(zip(topics, files, strict=True))
 
 
 def partition_directories(target: str, topic: str, partitions: Ranges) -> dict[int, str]:
     return {number: os.path.join(target, f"{topic}-{number}") for number in partitions}
-
-
-def resolve_ranges(
-    cluster: Cluster,
-    metadata: Sequence[MetadataResponseTopic],
-    start: str,
-    until: str,
-    readable: ReadableEnds,
-) -> dict[str, Ranges]:
-    begins = resolve_target(cluster, metadata, parse_target(start, "--from"), None, readable)
-    ends = resolve_target(cluster, metadata, parse_target(until, "--until"), None, readable)
-    ranges: dict[str, Ranges] = {}
-    for topic in metadata:
-        name = topic.name or ""
-        available = {number for topic_name, number in begins.keys() & ends.keys() if topic_name == name}
-        numbers = [each.partition_index for each in topic.partitions]
-        if missing := sorted(set(numbers) - available):
-            raise CommandError(
-                f"{name}-{missing[0]} has no leader that can be read; --partition exports the others"
-            )
-        ranges[name] = {
-            number: Range(
-                begins[name, number].target, max(begins[name, number].target, ends[name, number].target)
-            )
-            for number in sorted(numbers)
-        }
-    return ranges
 
 
 @contextmanager
@@ -262,11 +237,13 @@ def export_file(
         file.close()
 
 
-def copy_records(cluster: Cluster, topic: str, ranges: Ranges, file: ExportFile, committed_only: bool) -> int:
+def copy_records(
+    cluster: Cluster, topic: str, ranges: Ranges, file: ExportFile, committed_only: bool, selection: Selection
+) -> int:
     """Copy the records in these ranges to the file, and return their number."""
     begins = {number: each.begin for number, each in ranges.items()}
     ends = {number: each.end for number, each in ranges.items()}
-    reader = RecordReader(cluster, topic, begins, ends, committed_only)
+    reader = RecordReader(cluster, topic, begins, ends, committed_only, select=selection.select)
     total = sum(ends.values()) - sum(begins.values())
     count = 0
     with Progress() as progress:

@@ -30,6 +30,7 @@ class RecordPrinter:
 
     Attributes:
         schemas: Decodes keys and values, except in the raw output.
+        shows_topic: Begin each line with the topic, unless it is JSON, which always has it.
         remaining: The number of records that may still be printed, or None for all.
     """
 
@@ -38,6 +39,7 @@ class RecordPrinter:
     headers: bool
     schemas: RegistryClient | None
     remaining: int | None
+    shows_topic: bool = False
 
     @property
     def is_done(self) -> bool:
@@ -57,7 +59,7 @@ class RecordPrinter:
             return
 
         stdout = sys.stdout.buffer
-        if self.output == "text" and not (self.keys or self.headers or self.schemas):
+        if self.output == "text" and not (self.keys or self.headers or self.schemas or self.shows_topic):
             # This gives the same lines as `_text_line`, several times as fast.
             values = [b"null" if each.value is None else each.value for each in records]
             stdout.writelines((escape_utf8_lines(b"\n".join(values)), b"\n"))
@@ -73,10 +75,9 @@ class RecordPrinter:
         return self._line(received.topic, received.partition, received.is_append_time, record)
 
     def _line(self, topic: str, partition: int, is_append_time: bool, record: Record) -> bytes:
-        if self.output == "raw":
-            return self._raw_line(record)
-        if self.output == "text":
-            return self._text_line(record)
+        if self.output != "json":
+            line = self._raw_line(record) if self.output == "raw" else self._text_line(record)
+            return b"%s\t%s" % (topic.encode(), line) if self.shows_topic else line
         decoded = (
             decoded_fields(self.schemas, record.key, record.value, record.headers) if self.schemas else ""
         )

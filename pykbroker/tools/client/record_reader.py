@@ -6,7 +6,7 @@ An export cannot use librdkafka, which returns only records and truncates a head
 from __future__ import annotations
 
 import math
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from operator import attrgetter
 from typing import NamedTuple
 
@@ -89,6 +89,7 @@ class RecordReader:
         ends: The offset at which to stop in each partition, or None to read forever.
         committed_only: Skip the records of open and aborted transactions.
         skips_deleted: Continue at the log start offset if it overtakes the reader, instead of raising RecordsDeleted.
+        select: Returns those of some records that a poll should return. It also receives their topic and partition.
     """
 
     def __init__(
@@ -99,6 +100,7 @@ class RecordReader:
         ends: Mapping[int, int] | None,
         committed_only: bool = False,
         skips_deleted: bool = False,
+        select: Callable[[str, int, list[Record]], list[Record]] | None = None,
     ) -> None:
         self._cluster = cluster
         self._topic = topic
@@ -106,6 +108,7 @@ class RecordReader:
         self._ends = None if ends is None else dict(ends)
         self._committed_only = committed_only
         self._skips_deleted = skips_deleted
+        self._select = select
         self._leaders: dict[TopicPartition, int] = {}
         self._topic_id = NO_TOPIC_ID
         self._clock = SystemClock()
@@ -133,7 +136,10 @@ class RecordReader:
     def poll_runs(self) -> Iterator[RecordRun]:
         """Like `poll`, without a step for each record. The runs are decoded one at a time."""
         for fetched in sorted(self.fetch(), key=attrgetter("partition")):
-            yield from self._visible_runs(fetched)
+            for run in self._visible_runs(fetched):
+                if self._select is not None:
+                    run = run._replace(records=self._select(self._topic, run.partition, run.records))
+                yield run
 
     def fetch(self) -> list[FetchedBatches]:
         """Return the next batches as they are stored. Raise CommandError if a partition fails until the deadline."""

@@ -11,9 +11,9 @@ from typing import Any
 
 from pykbroker.tools.client.cluster import Cluster
 from pykbroker.tools.console.chunk_reader import AppendTimeRecord
-from pykbroker.tools.console.decoded_record import DecodedRecord
 from pykbroker.tools.console.params import Params
 from pykbroker.tools.console.records import RecordQuery, read_slot
+from pykbroker.tools.decoding.decoded_record import DecodedRecord
 from pykbroker.tools.registry.values.exact_json import to_json
 from wire.records.json_lines import to_json_line
 

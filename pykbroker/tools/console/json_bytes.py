@@ -2,13 +2,10 @@
 
 from __future__ import annotations
 
-import codecs
-import re
 from typing import Any
 
 from pykbroker.base.web.web_server import HttpError
-
-CONTROL_CHARACTER = re.compile("[\x00-\x08\x0b\x0c\x0e-\x1f\x7f]")
+from pykbroker.tools.decoding.readable_text import readable_text
 
 
 def bytes_to_json(data: bytes | None, max_bytes: int, start: int = 0) -> dict[str, Any] | None:
@@ -21,15 +18,6 @@ def bytes_to_json(data: bytes | None, max_bytes: int, start: int = 0) -> dict[st
     text = readable_text(part, len(data) <= start + max_bytes)
     encoded: dict[str, Any] = {"size": len(data)} | ({"hex": part.hex()} if text is None else {"text": text})
     return encoded | {"start": start} if start else encoded
-
-
-def readable_text(data: bytes, is_complete: bool) -> str | None:
-    """Return printable UTF-8 as text, or else None. Unless `is_complete`, drop a partial character at the end."""
-    try:
-        text = codecs.getincrementaldecoder("utf-8")().decode(data, final=is_complete)
-    except UnicodeDecodeError:
-        return None
-    return None if CONTROL_CHARACTER.search(text) else text
 
 
 def bytes_from_json(value: Any, name: str) -> bytes | None:

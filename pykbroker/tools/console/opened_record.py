@@ -10,9 +10,9 @@ from pykbroker.tools.client.cluster import Cluster
 from pykbroker.tools.client.errors import NotFound
 from pykbroker.tools.client.topic_lookup import require_topics
 from pykbroker.tools.console.chunk_reader import ChunkReader
-from pykbroker.tools.console.decoded_record import DecodedRecord
 from pykbroker.tools.console.params import Params
 from pykbroker.tools.console.records import headers_to_json, part_to_json, read_slot, record_position
+from pykbroker.tools.decoding.decoded_record import DecodedRecord
 from pykbroker.tools.registry.values.serde import find_payload
 
 MAX_VALUE_BYTES = 256 * 1024  # for the key, the value and each header

@@ -16,11 +16,11 @@ from pykbroker.tools.client.cluster import Cluster
 from pykbroker.tools.client.partitioner import partition_for_key
 from pykbroker.tools.client.record_writer import RecordWriter
 from pykbroker.tools.client.topic_lookup import require_topics, select_partitions
-from pykbroker.tools.console.decoded_record import DecodedRecord
 from pykbroker.tools.console.opened_record import read_record, record_document, schema_versions
 from pykbroker.tools.console.params import Params
 from pykbroker.tools.console.pending_changes import Change
 from pykbroker.tools.console.schemas import registry_of
+from pykbroker.tools.decoding.decoded_record import DecodedRecord
 from pykbroker.tools.registry.values.framing import HEADERS
 from pykbroker.tools.registry.values.serde import Serializer, reserialize
 from wire.records.record import Header, Record

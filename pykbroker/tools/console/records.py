@@ -23,13 +23,13 @@ from pykbroker.tools.client.topic_lookup import (
 )
 from pykbroker.tools.console import topic_scan
 from pykbroker.tools.console.chunk_reader import ChunkReader
-from pykbroker.tools.console.decoded_record import KEY_VIEWS, DecodedRecord, key_views
-from pykbroker.tools.console.field_filter import FieldFilter
 from pykbroker.tools.console.json_bytes import bytes_to_json
 from pykbroker.tools.console.params import Params
 from pykbroker.tools.console.scan_cursor import Cursor
 from pykbroker.tools.console.text_search import Match, TextSearch
 from pykbroker.tools.console.topic_scan import PartitionScan, Row, TopicScan
+from pykbroker.tools.decoding.decoded_record import KEY_VIEWS, DecodedRecord, key_views
+from pykbroker.tools.decoding.field_filter import FieldFilter
 from wire.records.record import Record
 
 if TYPE_CHECKING:

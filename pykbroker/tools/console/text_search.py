@@ -14,8 +14,8 @@ from contextlib import suppress
 from typing import NamedTuple
 from unicodedata import normalize
 
-from pykbroker.tools.console.decoded_record import DecodedRecord
-from pykbroker.tools.console.json_bytes import CONTROL_CHARACTER, readable_text
+from pykbroker.tools.decoding.decoded_record import DecodedRecord
+from pykbroker.tools.decoding.readable_text import CONTROL_CHARACTER, readable_text
 
 MAX_PATTERN_CHARS = 300  # A longer search is literal, because a pattern can take its length times the text's.
 # An excerpt has the start of the text, the context before the match, and a tail after it.

@@ -22,6 +22,7 @@ from pykbroker.tools.registry.values.avro_shapes import (
     FLOAT_BITS,
     FLOAT_FORMATS,
     INTEGER_BITS,
+    UnionValue,
     decimal_type,
     format_decimal,
     format_time,
@@ -83,7 +84,7 @@ class AvroReader:
             branch = choose(kind.branches, position)
             value = self._value(branch, depth + 1)
             return (
-                {self._counted(type_name(branch)): value}
+                UnionValue({self._counted(type_name(branch)): value})
                 if self._needs_wrapper(kind, position, value)
                 else value
             )

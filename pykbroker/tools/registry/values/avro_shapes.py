@@ -165,6 +165,10 @@ def parse_time(kind: TimeType, text: str) -> int:
     return units
 
 
+class UnionValue(dict[str, Json]):
+    """A value under the name of its union's branch, which a field filter need not give."""
+
+
 class DecimalText(str):
     """A decimal. It is a string in JSON, but can be compared as a number."""
 

@@ -13,9 +13,10 @@ from pykbroker.base.web.web_server import HttpError
 from pykbroker.testing import Broker
 from pykbroker.tools.client.cluster import Cluster
 from pykbroker.tools.client.group_offsets import commit
-from pykbroker.tools.console import download, field_filter, records, topic_scan
+from pykbroker.tools.console import download, records, topic_scan
 from pykbroker.tools.console.client_pool import ClientPool, MonitoredCluster
 from pykbroker.tools.console.routes import ConsoleApi
+from pykbroker.tools.decoding import field_filter
 from pykbroker.tools.registry.values.client import RegistryClient, schema_document
 from pykbroker.tools.registry.values.serde import Serializer
 from tests.support.cli.backups import transactional_producer

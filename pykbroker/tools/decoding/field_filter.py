@@ -3,19 +3,24 @@
 status, value.status    a field of the value        key, value      the whole key or value
 lines.name              in any item of an array     key.id          a field of the key
 lines.0.name            in the first item           header.trace    any header with this name
+
+A path may omit the name of an Avro union's branch.
 """
 
 from __future__ import annotations
 
+import re
 from codecs import BOM_UTF8
 from collections.abc import Iterator
 from contextlib import suppress
 from decimal import Decimal
+from operator import attrgetter
 from typing import Any
 
-from pykbroker.tools.console.decoded_record import DecodedRecord
-from pykbroker.tools.registry.values.avro_shapes import DecimalText
+from pykbroker.tools.decoding.decoded_record import DecodedRecord
+from pykbroker.tools.registry.values.avro_shapes import DecimalText, UnionValue
 from pykbroker.tools.registry.values.exact_json import decimal_of, parse_stored
+from wire.records.record import Record
 
 MAX_JSON_BYTES = 4 * 1024 * 1024  # Parsed JSON takes many times the memory of its text.
 LITERALS = {None: "null", True: "true", False: "false"}
@@ -29,9 +34,9 @@ class FieldFilter:
     """
 
     def __init__(self, path: str, expected: str) -> None:
-        self._part, _, self._path = path.partition(".")
-        if self._part not in ("key", "value") and not (self._part == "header" and self._path):
-            self._part, self._path = "value", path
+        self.part, _, self._path = path.partition(".")
+        if self.part not in ("key", "value") and not (self.part == "header" and self._path):
+            self.part, self._path = "value", path
         self._expected = self._string = expected
         self._number: Decimal | None = None
         with suppress(ValueError):
@@ -39,13 +44,40 @@ class FieldFilter:
                 self._string = parse_stored(expected.encode())
             else:
                 self._number = decimal_of(expected)
+        self._search_spelling = self._spellings().search
+
+    def _spellings(self) -> re.Pattern[bytes]:
+        """Return a pattern that occurs in every JSON text with a match. An escape or an exponent could spell anything."""
+        texts = [self._string, self._expected, "\\"]
+        if self._number is not None:
+            digits = f"{self._number.copy_abs():f}"
+            texts.append(digits.rstrip("0").removesuffix(".") if "." in digits else digits)
+        patterns = [re.escape(text.encode(errors="surrogatepass")) for text in dict.fromkeys(texts)]
+        if self._number is not None:
+            patterns.append(rb"[0-9][eE]")
+        return re.compile(b"|".join(patterns))
+
+    def candidates(self, records: list[Record], has_schemas: bool) -> list[Record]:
+        """Omit most of the records that `accepts` would reject. Nothing is parsed, so this is many times faster."""
+        if self.part == "header":
+            return [each for each in records if any(name == self._path for name, _ in each.headers)]
+        if has_schemas or not self._path:  # If a header names the schema, Avro can look like a JSON object.
+            return records
+
+        search = self._search_spelling
+        parts = map(attrgetter(self.part), records)
+        return [
+            record
+            for record, data in zip(records, parts, strict=True)
+            if data and (search(data) or data[:1] != b"{" or data[-1:] != b"}")
+        ]
 
     def accepts(self, record: DecodedRecord) -> bool:
         return any(not self._expected or self._equals(value) for value in self._values(record))
 
     def _values(self, record: DecodedRecord) -> Iterator[Any]:
         """Yield each value of the field. Data that is not decoded is yielded as bytes."""
-        part = self._part
+        part = self.part
         if part == "header":
             yield from (data for name, data in record.record.headers if name == self._path)
         elif (decoded := record.decoded(part)) is not None:
@@ -60,6 +92,8 @@ class FieldFilter:
     def _equals(self, value: Any) -> bool:
         if isinstance(value, list):
             return any(map(self._equals, value))
+        if isinstance(value, UnionValue):
+            return any(map(self._equals, value.values()))
         if isinstance(value, bytes):
             value = value.decode(errors="surrogateescape")
         if isinstance(value, DecimalText) and self._number is not None:
@@ -104,6 +138,8 @@ def values_at(document: Any, path: str) -> Iterator[Any]:
                 for name, field in value.items()
                 if rest == name or rest.startswith(f"{name}.")
             ]
+            if isinstance(value, UnionValue):
+                pending += [(inner, rest) for inner in value.values()]
         elif isinstance(value, list):
             index, _, after = rest.partition(".")
             pending += [(item, after if str(at) == index else rest) for at, item in enumerate(value)]

@@ -1,4 +1,4 @@
-"""A record in the forms that the console displays. The list, the search, the field filter and the download share them."""
+"""A record in its decoded forms, for the field filter, and for the console's list, search and download."""
 
 from __future__ import annotations
 
@@ -8,8 +8,8 @@ from hashlib import sha256
 from typing import TYPE_CHECKING, Any, NamedTuple
 from uuid import UUID
 
-from pykbroker.tools.console.internal_topics import decode_internal
-from pykbroker.tools.console.json_bytes import readable_text
+from pykbroker.tools.decoding.internal_topics import decode_internal
+from pykbroker.tools.decoding.readable_text import readable_text
 from pykbroker.tools.registry.values.exact_json import to_json
 from pykbroker.tools.registry.values.serde import deserialize
 from wire.records.record import Record

@@ -1,0 +1,1 @@
+"""The decoding and selection of records, which the commands and the console share."""
