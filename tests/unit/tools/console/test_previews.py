@@ -7,9 +7,11 @@ import pytest
 from pykbroker.testing import Broker
 from pykbroker.tools.client import offset_reset
 from pykbroker.tools.client.cluster import Cluster
+from pykbroker.tools.client.connection import DEFAULT_OPTIONS
 from pykbroker.tools.client.errors import CommandError
 from pykbroker.tools.client.group_offsets import commit, committed_offsets
 from pykbroker.tools.client.partitioner import partition_for_key
+from pykbroker.tools.client.retries import RetryPolicy
 from pykbroker.tools.console import pending_changes
 from pykbroker.tools.console.client_pool import ClientPool
 from pykbroker.tools.console.listener import ConsoleListener
@@ -231,3 +233,26 @@ def test_reset_with_an_offline_partition_is_rejected(console, broker, monkeypatc
     monkeypatch.setattr(offset_reset, "require_topics", without_last_leader)
     status, result = call_api(console, "/api/reset-group", {"name": "g", "topic": topic, "to": target})
     assert (status, "leader" in result["error"]) == (409, True)
+
+
+@pytest.fixture
+def subject_to_faults(monkeypatch):
+    """Faults spare the console's own client ID."""
+    monkeypatch.setattr("pykbroker.tools.console.client_pool.CONNECTION_OPTIONS", DEFAULT_OPTIONS)
+
+
+def test_record_with_a_lost_response_is_stored_once(console, broker, subject_to_faults):
+    broker.create_topic("t")
+    _, preview = call_api(console, "/api/produce", {"topic": "t", "value": "a"})
+    fault = broker.faults.on("Produce", times=1).fail_after("REQUEST_TIMED_OUT")
+    assert apply(console, preview) == (200, {})
+    assert (fault.hits, len(broker.records("t"))) == (1, 1)
+
+
+def test_failure_says_that_the_record_may_have_been_stored(console, broker, monkeypatch, subject_to_faults):
+    monkeypatch.setattr("pykbroker.tools.console.client_pool.CHANGE_POLICY", RetryPolicy(0, 0, 0))
+    broker.create_topic("t")
+    _, preview = call_api(console, "/api/produce", {"topic": "t", "value": "a"})
+    broker.faults.on("Produce").fail_after("NOT_ENOUGH_REPLICAS_AFTER_APPEND")
+    status, result = apply(console, preview)
+    assert (status, "may have been stored" in result["error"], len(broker.records("t"))) == (409, True, 1)
