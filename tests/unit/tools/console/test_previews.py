@@ -5,7 +5,6 @@ from __future__ import annotations
 import pytest
 
 from pykbroker.testing import Broker
-from pykbroker.tools.client import offset_reset
 from pykbroker.tools.client.cluster import Cluster
 from pykbroker.tools.client.connection import DEFAULT_OPTIONS
 from pykbroker.tools.client.errors import CommandError
@@ -223,14 +222,16 @@ def test_reset_with_an_offline_partition_is_rejected(console, broker, monkeypatc
     broker.create_topic("t", 2)
     with Cluster.bootstrap(broker.bootstrap_servers, None) as cluster:
         commit(cluster, "g", {("t", 0): 0, ("t", 1): 0})
-    require_topics = offset_reset.require_topics
+    metadata = Cluster.metadata
 
-    def without_last_leader(*arguments):
-        (metadata,) = require_topics(*arguments)
-        metadata.partitions[1].leader_id = -1
-        return [metadata]
+    def without_last_leader(cluster, request):
+        response = metadata(cluster, request)
+        for each in response.topics:
+            each.partitions[1].leader_id = -1
+        return response
 
-    monkeypatch.setattr(offset_reset, "require_topics", without_last_leader)
+    monkeypatch.setattr(Cluster, "metadata", without_last_leader)
+    monkeypatch.setattr("pykbroker.tools.console.client_pool.CHANGE_POLICY", RetryPolicy(0, 0, 0))
     status, result = call_api(console, "/api/reset-group", {"name": "g", "topic": topic, "to": target})
     assert (status, "leader" in result["error"]) == (409, True)
 
