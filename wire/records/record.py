@@ -182,7 +182,8 @@ def _varint_size(value: int) -> int:
     return (((value << 1) ^ (value >> 63) | 1).bit_length() + 6) // 7
 
 
-@lru_cache(4096)
+# Each record of a batch has another offset delta, so a batch with more records than this would find none of them.
+@lru_cache(16384)
 def _varint(value: int) -> bytes:
     out = bytearray()
     write_varint(out, value)

@@ -6,9 +6,10 @@ wire/records/gaps.py describes. Otherwise the broker numbers the records.
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from collections import deque
 from collections.abc import Iterable, Iterator, Sequence
-from itertools import groupby
+from operator import attrgetter
 
 from pykbroker.tools.backups.saved_records import SavedChunk
 from pykbroker.tools.client.batch_builder import BatchBuilder, OutgoingBatch
@@ -32,8 +33,10 @@ class SparseBatchBuilder(BatchBuilder):
         self.next_offset = next_offset
 
     def encode(self, records: Sequence[Record], codec: Codec) -> Iterator[bytes]:
-        for _, group in groupby(records, lambda record: record.offset // MAX_SPARSE_OFFSETS):
-            part = list(group)
+        while records:
+            count = bisect_left(records, records[0].offset + MAX_SPARSE_OFFSETS, key=attrgetter("offset"))
+            part = records[:count]
+            records = records[count:]
             includes_gap = part[-1].offset - self.next_offset < MAX_SPARSE_OFFSETS
             base_offset = self.next_offset if includes_gap else part[0].offset
             self.next_offset = part[-1].offset + 1
