@@ -24,6 +24,8 @@ from tests.support.world.client import batch_of
 from tests.support.world.damaged_topic import SETTINGS, VALUES, content, fill, read_all, replica, segment
 from tests.support.world.decorators import on_cluster
 from wire.messages import alter_client_quotas
+from wire.messages.produce import PartitionProduceData, TopicProduceData
+from wire.records import gaps
 from wire.records.batch import read_header
 from wire.records.record import Record, build_batch
 
@@ -394,6 +396,50 @@ async def compact(cluster, node):
 async def put(cluster, key, value):
     batch = build_batch([Record(0, 0, key, value)])
     assert (await cluster.send_batch(await cluster.leader("t"), "t", batch)).error_code == 0
+
+
+async def restore_with_gaps(cluster, leader):
+    """Append a sparse batch, an empty batch and a closing marker."""
+    sparse = build_batch([Record(17, 0, b"k", b"restored")], base_offset=len(VALUES), keeps_offsets=True)
+    for batch in (sparse, gaps.build_empty_batch(range(18, 99), 0), gaps.build_closing_marker(99, 0)):
+        topics = [TopicProduceData(name="t", partition_data=[PartitionProduceData(index=0, records=batch)])]
+        response = await cluster.request(
+            leader, "Produce", 9, acks=-1, timeout_ms=10_000, topic_data=topics, unknown_tags={gaps.TAG: b""}
+        )
+        assert response.responses[0].partition_responses[0].error_code == 0
+    await trio.sleep(3)
+
+
+@on_three_brokers
+async def test_restored_log_is_repaired_with_its_unused_offsets(cluster):
+    node = await fill(cluster)
+    await restore_with_gaps(cluster, node)
+    original = content(cluster, node)
+    flip(cluster, node, 5)
+    mark(cluster, node, 5)
+    await wait_for_repairs(cluster)
+    assert content(cluster, node) == original
+    assert quarantined(cluster, node)
+
+
+@on_three_brokers
+async def test_restored_log_is_not_copied_from_a_replica_that_lacks_batches(cluster, monkeypatch):
+    leader = await fill(cluster)
+    await restore_with_gaps(cluster, leader)
+    node = cluster.others(leader)[0]
+    original = content(cluster, node)
+    read = ReplicaSources.read
+
+    async def read_without_a_segment(sources, broker_id, offset, max_bytes):
+        is_lost = broker_id == leader and 4 <= offset < 8
+        return await read(sources, broker_id, 8 if is_lost else offset, max_bytes)
+
+    monkeypatch.setattr(ReplicaSources, "read", read_without_a_segment)
+    monkeypatch.setattr(ReplicaSources, "is_in_sync", lambda _, broker_id: broker_id == leader)
+    mark(cluster, node, 5)
+    await trio.sleep(60)
+    assert damage.markers(cluster, node, "t")
+    assert content(cluster, node) == original
 
 
 @on_three_brokers

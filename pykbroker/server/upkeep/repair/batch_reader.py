@@ -8,9 +8,9 @@ It asks the local log first. Then it asks the source of the last batch, the repl
 rest, in each group the ISR members first. At the damaged offsets it still asks the local log, but last. If none has a
 usable batch, `read` raises UnobtainableBatch with the reason of each.
 
-The reader of a compacted topic has two states. While it has a *gap source*, which is one unmarked ISR member, it asks
-that one first and accepts its gaps. The first batch from any other source ends this state permanently, and so does a
-restart of the gap source.
+The reader of a compacted or restored log has two states. While it has a *gap source*, which is one unmarked ISR member,
+it asks that one first and accepts its gaps. The first batch from any other source ends this state permanently, and so does
+a restart of the gap source.
 
 Invariants:
 
@@ -20,7 +20,8 @@ Invariants:
 3. No offset is absent, between the batches or within one. Replicas compact at different times, so a mix of compacted
    sources could keep a value and lose its tombstone.
 4. As the only exception, gaps are allowed while every batch so far has come from the gap source. It keeps its tombstones
-   while this replica is marked (log_cleaner.py).
+   while this replica is marked (log_cleaner.py). If the topic is not compacted, that applies only within a batch, where a
+   restore leaves offsets unused (wire/records/gaps.py). A gap between batches may then be a loss.
 
 Example: broker 1 has the offsets 0 to 999 of a topic that is not compacted, and 400 to 499 are damaged. The reader takes
 0 to 399 from the local log, and 400 to 449 from broker 2, whose next batch has a wrong checksum. Broker 3 supplies that
@@ -124,8 +125,9 @@ class BatchReader:
                     attempts.append((source, 1))
             else:
                 if gap_source is not None and gap_source.id in problems and source != gap_source.id:
+                    kind = "compacted log" if self._log.settings.is_compacted else "log"
                     self._gap_source_failure = (
-                        f", because the compacted log of broker {gap_source.id} failed at offset {offset}:"
+                        f", because the {kind} of broker {gap_source.id} failed at offset {offset}:"
                         f" {problems[gap_source.id]}"
                     )
                 return batches
@@ -210,7 +212,8 @@ class BatchReader:
         starts_too_early = header.base_offset < self.offset and self.offset != self.first_offset
         if starts_too_early or not self.offset < header.next_offset <= self._log.log_end_offset:
             raise RejectedBatch(f"the batch has offsets {header.base_offset} to {header.last_offset}")
-        if self._has_gap(header) and not allows_gaps:
+        may_be_loss = header.base_offset > self.offset and not self._log.settings.is_compacted
+        if may_be_loss or (self._has_gap(header) and not allows_gaps):
             raise RejectedBatch("records are missing or compacted")
 
     def _has_gap(self, header: BatchHeader) -> bool:

@@ -1,7 +1,8 @@
 """The task that repairs this broker's marked replicas, one at a time, and retries with exponential backoff.
 
 One attempt can take a compacted log's gaps from only one broker, whose log may have damage that it has not noticed yet. So
-the possible gap sources take turns: the next one is used after each attempt that could not obtain a batch.
+the possible gap sources take turns: the next one is used after each attempt that could not obtain a batch. Other logs
+have gaps only after a restore, so their first attempt has no gap source, and takes most batches from the local log.
 """
 
 from __future__ import annotations
@@ -113,7 +114,8 @@ class Repairs:
         try:
             async with self._moves.lock, sources:
                 self._check_kept_copies(partition)
-                gap_sources = sources.gap_sources()
+                may_have_gaps = partition.settings.is_compacted or backoff.turn > 0
+                gap_sources = sources.gap_sources() if may_have_gaps else []
                 gap_source = gap_sources[backoff.turn % len(gap_sources)] if gap_sources else None
                 repair = LogRepair(sources, self._log_dirs, self._moves, self._is_enabled, gap_source)
                 has_kept_copy = await repair.run(backoff.failed_offset)

@@ -40,10 +40,8 @@ class ReplicaSources(trio.abc.AsyncResource):
         return broker_id in self.image().damaged_replicas(self.partition.topic, self.partition.index)
 
     def gap_sources(self) -> list[BrokerImage]:
-        """Return the other brokers from which a compacted log can be copied with its gaps, the leader first."""
+        """Return the other brokers from which a log can be copied with its gaps, the leader first."""
         partition = self.partition
-        if not partition.settings.is_compacted:
-            return []
         brokers = self.image().brokers
         running = [brokers[each] for each in partition.replicas if each in brokers]
         usable = [
