@@ -16,7 +16,6 @@ from pykbroker.tools.backups.restore_settings import (
 from pykbroker.tools.backups.restored_records import Prefix
 from pykbroker.tools.backups.saved_records import RecordCounter, SavedRecords
 from pykbroker.tools.backups.source import GROUPS, MIN_ISR
-from pykbroker.tools.client.cluster import Cluster
 from pykbroker.tools.client.record_writer import BATCH_BYTES
 from wire.records.batch import HEADER_SIZE
 
@@ -133,7 +132,7 @@ class TopicPlan:
 
 
 def new_plan(
-    cluster: Cluster, folder: BackupFolder, generation: Generation, name: str, options: RestoreOptions
+    broker_count: int, folder: BackupFolder, generation: Generation, name: str, options: RestoreOptions
 ) -> TopicPlan:
     """Return a plan with the topic's replicas and settings, fitted to the cluster's size."""
     changed = {**generation.overrides, **options.changes_of(name)}
@@ -141,7 +140,7 @@ def new_plan(
         name=name,
         generation=generation,
         records=SavedRecords(folder, generation, options.includes_deleted),
-        replicas=min(generation.replicas, len(cluster.nodes())),
+        replicas=min(generation.replicas, broker_count),
         overrides={setting: value for setting, value in changed.items() if value is not None},
     )
     if GROUPS not in options.without:

@@ -21,7 +21,7 @@ from pykbroker.tools.backups.restore_plan import (
     new_plan,
 )
 from pykbroker.tools.backups.schemas import missing_schema_records, missing_schemas_of_topic
-from pykbroker.tools.backups.source import ACLS, GROUPS, read_acls
+from pykbroker.tools.backups.source import ACLS, GROUPS, await_brokers, read_acls
 from pykbroker.tools.backups.topic_check import ExpiringTopic, TopicChecker, check_creation
 from pykbroker.tools.backups.topic_load import can_keep_offsets, load_topic, set_log_start_offsets
 from pykbroker.tools.client.acl_requests import Acl, create_acls
@@ -67,6 +67,7 @@ class RestoreRun:
         self._topics = topics
         self._used_schemas = used_schemas
         self._options = options
+        self._broker_count = 0
         self._schemas_plan: TopicPlan | None = None
 
     def check(self, show_progress: Callable[[str], None]) -> None:
@@ -78,6 +79,8 @@ class RestoreRun:
                 f" set authorizer.class.name on its brokers, or give --without {ACLS}"
             )
         self._set_quotas(dry_run=True)
+        wanted_count = max((each.replicas for each in self._topics.values()), default=1)
+        self._broker_count = await_brokers(cluster, wanted_count)
 
         checker = TopicChecker(cluster, self._options, can_keep_offsets(cluster), show_progress)
         expiring = []
@@ -85,7 +88,7 @@ class RestoreRun:
             if name == generation.topic == SCHEMAS_TOPIC:
                 self.schema_records = missing_schema_records(cluster, self._saved_schemas(generation))
                 continue
-            plan = new_plan(cluster, self._folder, generation, name, self._options)
+            plan = new_plan(self._broker_count, self._folder, generation, name, self._options)
             try:
                 checker.check(plan)
             except ExpiringTopic as error:
@@ -102,7 +105,7 @@ class RestoreRun:
         require_idle(cluster, self.offsets_by_group(), f", or give --without {GROUPS}")
 
     def _saved_schemas(self, generation: Generation) -> Iterator[Record]:
-        plan = new_plan(self._cluster, self._folder, generation, SCHEMAS_TOPIC, RestoreOptions())
+        plan = new_plan(self._broker_count, self._folder, generation, SCHEMAS_TOPIC, RestoreOptions())
         self._schemas_plan = plan
         self.notices += plan.records.verify(0, self._options.skips_damaged)
         return (record for chunk in plan.records.chunks(0) for record in chunk.decode())
@@ -168,6 +171,8 @@ class RestoreRun:
         """Create the topic or adapt the existing one, and wait until the metadata has all its partitions."""
         cluster = self._cluster
         name = plan.name
+        if plan.existing_partitions < plan.partition_count:
+            await_brokers(cluster, plan.replicas)
         if not plan.existing_partitions:
             created = create_topic(cluster, name, plan.partition_count, plan.replicas, list(settings.items()))
             require_success(created, f"cannot create topic {name}", "CREATE")

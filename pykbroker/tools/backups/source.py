@@ -1,4 +1,4 @@
-"""Read what a backup saves of a cluster besides its records."""
+"""Read the state of a cluster, besides its records, that a backup saves or a restore checks."""
 
 from __future__ import annotations
 
@@ -27,6 +27,7 @@ from pykbroker.tools.client.topic_lookup import (
     all_topics,
     await_leaders,
     list_offsets,
+    partitions_by_key,
     require_leaders,
     topic_metadata,
 )
@@ -157,6 +158,24 @@ def transient_failure(message: str) -> BrokerUnavailable:
     failure = BrokerUnavailable(message)
     failure.is_transient = True
     return failure
+
+
+def await_brokers(cluster: Cluster, wanted_count: int) -> int:
+    """Return the number of live brokers. If that is below `wanted_count`, first wait for those that may be restarting."""
+
+    def count_brokers(_is_retry: bool) -> int:
+        cluster.refresh()
+        live = set(cluster.nodes())
+        if len(live) < wanted_count:
+            partitions = partitions_by_key(all_topics(cluster)).values()
+            if absent := {node for each in partitions for node in each.replica_nodes} - live:
+                raise transient_failure(f"broker {min(absent)} is not available")
+        return len(live)
+
+    try:
+        return cluster.repeat_read(count_brokers)
+    except BrokerUnavailable:
+        return len(cluster.nodes())
 
 
 def read_offsets(cluster: Cluster) -> dict[str, list[SavedOffset]]:

@@ -5,9 +5,10 @@ from __future__ import annotations
 import pytest
 
 from pykbroker.testing import Broker, Cluster
-from pykbroker.tools.backups import topic_copy
+from pykbroker.tools.backups import source, topic_copy
 from pykbroker.tools.backups.folder import BackupFolder
 from pykbroker.tools.client import retries
+from pykbroker.tools.client.cluster import Cluster as ClientCluster
 from pykbroker.tools.client.record_writer import RecordWriter
 from tests.support.cli.backups import (
     bounds,
@@ -67,6 +68,24 @@ def test_offsets_are_kept_although_the_leader_fails_during_the_restore(site, mon
             site.new.move_leader("orders", to=node)
             assert site.new.records("orders") == site.old.records("orders")
             assert bounds(site.new) == [(1, 12)]
+
+
+def test_restore_waits_for_a_restarting_broker_instead_of_dropping_a_replica(site, monkeypatch):
+    site.old.produce("orders", "a")
+    site.backup()
+    monkeypatch.setattr(BackupFolder, "read_complete_manifest", with_three_replicas)
+    with Cluster(3) as site.new:
+        site.new.create_topic("other", replication_factor=3)
+        fault = site.new.kill(site.new.leader_id("other"))
+        eventually(lambda: len(live_brokers(site.new)) == 2)
+        before_first_call(monkeypatch, source, "transient_failure", fault.remove)
+        site.restore()
+        assert len(site.new.replicas("orders")) == 3
+
+
+def live_brokers(brokers):
+    with ClientCluster.bootstrap(brokers.bootstrap_servers, None) as cluster:
+        return cluster.nodes()
 
 
 def with_three_replicas(folder):
