@@ -43,9 +43,9 @@ groups:
         labels: {severity: warning}
         annotations: {summary: "{{ $value }} partitions have a replica that is out of sync."}
       - alert: ConsumerGroupStalled
-        # `max by` drops the instance, which changes when the group's coordinator moves.
+        # `max by` drops the instance, which changes when the group's coordinator moves. `pykbroker copy` is idle between its runs.
         expr: >-
-          max by (consumergroup, topic) (kafka_consumergroup_lag_sum) > 0
+          max by (consumergroup, topic) (kafka_consumergroup_lag_sum{consumergroup!~"pykbroker-copy-.*"}) > 0
           unless max by (consumergroup, topic) (kafka_consumergroup_current_offset_sum)
           != max by (consumergroup, topic) (kafka_consumergroup_current_offset_sum offset 5m)
         for: 10m
@@ -54,7 +54,7 @@ groups:
       - alert: ConsumerGroupNeverCommitted
         # Only new records count, because a consumer with auto.offset.reset=latest skips the old ones without a commit.
         expr: >-
-          max by (consumergroup, topic, partition) (pykbroker_consumergroup_uncommitted_partition_records)
+          max by (consumergroup, topic, partition) (pykbroker_consumergroup_uncommitted_partition_records{consumergroup!~"pykbroker-copy-.*"})
           > min by (consumergroup, topic, partition) (min_over_time(pykbroker_consumergroup_uncommitted_partition_records[1d]))
         for: 10m
         labels: {severity: warning}

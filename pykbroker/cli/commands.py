@@ -15,7 +15,7 @@ COMMANDS = {
     "conformance_suite": ("conformance",),
     "installation": ("compile", "manual", "version"),
     "reassigning": ("reassign",),
-    "records": ("consume", "export", "import", "produce"),
+    "records": ("consume", "copy", "export", "import", "produce"),
     "servers": ("registry", "serve", "settings", "tls", "zookeeper"),
     "storage": ("copy-metadata", "recover", "verify-logs"),
     "testing": ("dev", "fault", "run"),

@@ -149,6 +149,15 @@ def test_stalled_group_fires_until_it_commits_even_if_its_coordinator_moves(prom
     promtool(minutes, [firing(minute, alerts) for minute, alerts in expected.items()])
 
 
+@pytest.mark.parametrize(("group", "alerts"), [("copy", "ConsumerGroupStalled"), ("pykbroker-copy-fix", "")])
+def test_idle_copy_job_is_no_stalled_group(promtool, group, alerts):
+    stalled = [
+        {"series": f'{name}{{consumergroup="{group}"}}', "values": f"{value}x20"}
+        for name, value in coordinator(500, 7).items()
+    ]
+    promtool([], [firing(20, alerts)], input_series=[*series(*[(LEADER,)] * 21), *stalled])
+
+
 def test_idle_group_fires_only_if_it_does_not_commit_new_records(promtool):
     lags = [0] * 20 + [1] * 2 + [0] * 10 + [1] * 11
     offsets = [7] * 22 + [8] * 21

@@ -19,7 +19,7 @@ from pykbroker.cli.common.tables import print_line, print_rows
 from pykbroker.tools.client.errors import BrokerUnavailable, CommandError, print_notice
 from pykbroker.tools.client.group_descriptions import describe_group, find_groups, list_all_groups
 from pykbroker.tools.client.group_offsets import PartitionLag, describe_lags, total_lag
-from pykbroker.tools.client.group_requests import CONSUMING_TYPES, SHARE_TYPE, Group
+from pykbroker.tools.client.group_requests import CONSUMING_TYPES, COPY_GROUP_PREFIX, SHARE_TYPE, Group
 from pykbroker.tools.client.lag_age import age_problem, oldest_age_ms, to_seconds, with_ages
 
 REFRESH_INTERVAL_S = 1.0
@@ -133,7 +133,7 @@ def fetch_lags(cluster: Cluster, names: Sequence[str]) -> GroupLags:
         coordinators = {
             row.name: row.coordinator
             for row in list_all_groups(cluster)
-            if row.protocol_type in CONSUMING_TYPES
+            if row.protocol_type in CONSUMING_TYPES and not row.name.startswith(COPY_GROUP_PREFIX)
         }
         described = find_groups(cluster, coordinators)
         groups = [described[name] for name in coordinators if name in described]

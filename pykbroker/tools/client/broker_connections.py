@@ -110,10 +110,12 @@ class BrokerConnections:
         self._on_response(address, request)
         return response
 
-    def _exchange(self, address: Address, requests: Sequence[TypedRequest[Any]]) -> Iterator[Any]:
+    def _exchange(
+        self, address: Address, requests: Sequence[TypedRequest[Any]], versions: Versions | None
+    ) -> Iterator[Any]:
         """Write all requests and yield None, and then yield their responses."""
         broker = self._broker(address)
-        version = require_version(requests[0], broker, address, None)
+        version = require_version(requests[0], broker, address, versions)
         self._busy.append(self._brokers.pop(address))
         try:
             for request in requests:

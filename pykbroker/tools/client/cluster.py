@@ -243,7 +243,9 @@ class Cluster(BrokerConnections):
         self.retrier.on_response(response)
         return response
 
-    def send_pipelined(self, requests: Sequence[TypedRequest[Response]], node: int) -> Iterator[Response]:
+    def send_pipelined(
+        self, requests: Sequence[TypedRequest[Response]], node: int, versions: Versions | None = None
+    ) -> Iterator[Response]:
         """Send requests once, without waiting. The result yields their responses, and raises any BrokerUnavailable.
 
         Meanwhile, other requests to the broker use another connection.
@@ -254,7 +256,7 @@ class Cluster(BrokerConnections):
             raise error
 
         try:
-            responses = self._exchange(self.address(node), requests)
+            responses = self._exchange(self.address(node), requests, versions)
             next(responses)
         except BrokerUnavailable as error:
             return fail(error)

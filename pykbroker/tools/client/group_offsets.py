@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from itertools import islice
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from pykbroker.tools.client import TopicPartition
 from pykbroker.tools.client.cluster import Cluster
@@ -18,6 +18,7 @@ from pykbroker.tools.client.group_requests import (
     GroupMember,
     send_to_coordinators,
 )
+from pykbroker.tools.client.request_effects import error_rows
 from pykbroker.tools.client.share_group_requests import set_start_offsets, start_offsets
 from pykbroker.tools.client.topic_lookup import EARLIEST, LATEST, group_by_topic, list_offsets, topic_metadata
 from wire.messages.metadata import MetadataResponseTopic
@@ -102,20 +103,30 @@ def fetch_offsets(
             )
             for name, node in groups.items()
         }
-    commits = {}
-    for name, (_, row) in rows.items():
+    return {name: parse_offsets(name, row) for name, (_, row) in rows.items()}
+
+
+def stable_offsets(cluster: Cluster, name: str) -> dict[TopicPartition, CommittedOffset]:
+    """Fetch a group's offsets once its transactions are complete (KIP-447). Raise CommandError rather than omit one."""
+    request = OffsetFetchRequest(group_id=name, topics=None, require_stable=True)
+    response = cluster.send_to_coordinator(name, request, (7, 7))
+    for row in error_rows(response):
         require_success(row, f"cannot fetch the offsets of group {name}")
-        commits[name] = {
-            (topic.name, each.partition_index): CommittedOffset(
-                offset=each.committed_offset,
-                leader_epoch=each.committed_leader_epoch if each.committed_leader_epoch >= 0 else None,
-                metadata=each.metadata or "",
-            )
-            for topic in row.topics
-            for each in topic.partitions
-            if each.committed_offset >= 0
-        }
-    return commits
+    return parse_offsets(name, response)
+
+
+def parse_offsets(name: str, row: Any) -> dict[TopicPartition, CommittedOffset]:
+    require_success(row, f"cannot fetch the offsets of group {name}")
+    return {
+        (topic.name, each.partition_index): CommittedOffset(
+            offset=each.committed_offset,
+            leader_epoch=each.committed_leader_epoch if each.committed_leader_epoch >= 0 else None,
+            metadata=each.metadata or "",
+        )
+        for topic in row.topics
+        for each in topic.partitions
+        if each.committed_offset >= 0
+    }
 
 
 def offset_fetch_request(names: Sequence[str]) -> OffsetFetchRequest:

@@ -14,6 +14,9 @@ from wire.errors import ErrorCode
 MAX_GROUPS_PER_REQUEST = 100
 """The members and offsets of that many groups have to fit into one response."""
 
+COPY_GROUP_PREFIX = "pykbroker-copy-"
+"""Such a group holds the position of `pykbroker copy`. It is idle between two runs, so its lag is no problem."""
+
 DEAD = "Dead"
 """The state that a coordinator reports for an unknown group."""
 

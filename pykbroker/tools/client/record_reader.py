@@ -136,7 +136,7 @@ class RecordReader:
     def poll_runs(self) -> Iterator[RecordRun]:
         """Like `poll`, without a step for each record. The runs are decoded one at a time."""
         for fetched in sorted(self.fetch(), key=attrgetter("partition")):
-            for run in self._visible_runs(fetched):
+            for run in self.visible_runs(fetched):
                 if self._select is not None:
                     run = run._replace(records=self._select(self._topic, run.partition, run.records))
                 yield run
@@ -226,7 +226,7 @@ class RecordReader:
         )
         return offsets.get((self._topic, number), -1)
 
-    def _visible_runs(self, fetched: FetchedBatches) -> Iterator[RecordRun]:
+    def visible_runs(self, fetched: FetchedBatches) -> Iterator[RecordRun]:
         """Yield the records in the requested range. The broker returns whole batches, which may extend beyond it."""
         number, fetch_offset, data, aborted = fetched
         end = math.inf if self._ends is None else self._ends[number]

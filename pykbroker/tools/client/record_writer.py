@@ -1,4 +1,4 @@
-"""A producer that writes batches byte for byte, for `import`, `restore` and the console.
+"""A producer that writes batches byte for byte, for `import`, `restore`, `copy` and the console.
 
 librdkafka replaces a timestamp of 0 with the current time, and rejects header names that are not UTF-8.
 
@@ -16,6 +16,7 @@ each request has the next batch of every partition. The last round stays in flig
 2. A broker accepts any sequence number from a producer that it does not know. So a partition's first batch is sent alone.
 3. If the user may not get a producer ID, every batch is sent alone, and is not repeated if it may have been stored.
 4. If the writer gives up after an attempt with an unknown outcome, its error says so.
+5. In a transaction, a batch with an invalid record is split until that record is found. The caller has to name it.
 """
 
 from __future__ import annotations
@@ -43,7 +44,14 @@ from pykbroker.tools.client.topic_lookup import (
 from wire.errors import ErrorCode
 from wire.messages.init_producer_id import InitProducerIdRequest
 from wire.messages.produce import PartitionProduceData, ProduceRequest, ProduceResponse, TopicProduceData
-from wire.records.batch import HEADER_SIZE, Codec, advance_sequence, pack_header, read_header
+from wire.records.batch import (
+    HEADER_SIZE,
+    TRANSACTIONAL_BIT,
+    Codec,
+    advance_sequence,
+    pack_header,
+    read_header,
+)
 from wire.records.record import Record
 
 REQUEST_TIMEOUT_MS = 20_000  # shorter than the connection's response timeout
@@ -52,6 +60,13 @@ BATCH_BYTES = 512 * 1024
 BUFFER_BYTES = 8 * 1024 * 1024
 MAX_IN_FLIGHT = 5
 TOO_LARGE = ErrorCode.MESSAGE_TOO_LARGE, ErrorCode.RECORD_LIST_TOO_LARGE
+INVALID = (
+    ErrorCode.INVALID_RECORD,
+    ErrorCode.INVALID_TIMESTAMP,
+    ErrorCode.CORRUPT_MESSAGE,
+    ErrorCode.POLICY_VIOLATION,
+)
+TRANSACTIONAL_VERSIONS = 3, 11  # Later ones belong to the protocol of KIP-890.
 MAY_BE_STORED = "what was sent last may have been stored"
 
 OnStored = Callable[[int, int, int], None]
@@ -61,6 +76,21 @@ OnStored = Callable[[int, int, int], None]
 class Producer(NamedTuple):
     id: int
     epoch: int
+
+
+class Transaction(NamedTuple):
+    """An open transaction, which has all partitions that the writer uses (transactional_producer.py)."""
+
+    id: str
+    producer: Producer
+
+
+class RejectedRecord(CommandError):
+    """In a transaction, the broker has rejected the first record of this partition that is not acknowledged."""
+
+    def __init__(self, partition: int, cause: CommandError) -> None:
+        super().__init__(str(cause))
+        self.partition = partition
 
 
 @dataclass
@@ -87,6 +117,7 @@ class RecordWriter:
         codec: For the batches that the writer builds.
         tags: The tagged fields of each Produce request.
         max_batch_bytes: The size up to which records and small batches are merged, if not BATCH_BYTES.
+        transaction: The transaction of all batches. No other writer may use its epoch for this topic.
 
     Attributes:
         written: The number of acknowledged records.
@@ -101,6 +132,7 @@ class RecordWriter:
         on_stored: OnStored | None = None,
         tags: dict[int, bytes] | None = None,
         max_batch_bytes: int | None = None,
+        transaction: Transaction | None = None,
     ) -> None:
         self.written = 0
         self.has_replaced_timestamps = False
@@ -115,8 +147,9 @@ class RecordWriter:
         }
         self._buffered_bytes = 0
         self._flights: list[Flight] = []
-        self._producer: Producer | None = None
-        self._has_requested_producer = False
+        self._transaction = transaction
+        self._producer = None if transaction is None else transaction.producer
+        self._has_requested_producer = transaction is not None
 
     @property
     def partitions(self) -> int:
@@ -191,7 +224,8 @@ class RecordWriter:
             responses: Iterator[ProduceResponse] = iter(())
             if leader >= 0:
                 requests = [self._request(batches, index) for index in range(max(counts.values()))]
-                responses = self._cluster.send_pipelined(requests, leader)
+                versions = None if self._transaction is None else TRANSACTIONAL_VERSIONS
+                responses = self._cluster.send_pipelined(requests, leader, versions)
                 for tp, count in counts.items():
                     for batch in islice(self._queues[tp].batches, count):
                         batch.attempts += 1
@@ -207,7 +241,7 @@ class RecordWriter:
         for batch in islice(queue.batches, MAX_IN_FLIGHT if queue.is_known_to_broker else 1):
             if batch.header.is_control:  # It has no sequence number that would keep it in order.
                 break
-            stamped.append(with_sequence(batch.data, self._producer, sequence))
+            stamped.append(with_sequence(batch.data, self._producer, sequence, self._transaction is not None))
             sequence = advance_sequence(sequence, batch.offset_count)
         return stamped
 
@@ -218,6 +252,7 @@ class RecordWriter:
             if index < len(each)
         ]
         return ProduceRequest(
+            transactional_id=None if self._transaction is None else self._transaction.id,
             acks=ACKS_ALL,
             timeout_ms=REQUEST_TIMEOUT_MS,
             topic_data=[TopicProduceData(name=self._topic, partition_data=rows)],
@@ -242,14 +277,21 @@ class RecordWriter:
             outcome = retrier.run(partitions, attempt, self._retry_rule())
 
         for tp, row in outcome.results.items():
-            if row.error_code in TOO_LARGE and self._split_first(self._queues[tp]):
+            is_searched = self._transaction is not None and row.error_code in (*TOO_LARGE, *INVALID)
+            if (is_searched or row.error_code in TOO_LARGE) and self._split_first(self._queues[tp]):
                 continue
             if row.error_code:
                 error = broker_error(row.error_code, row.error_message, f"{tp[0]}-{tp[1]}", "WRITE")
+                if is_searched:
+                    raise RejectedRecord(tp[1], error)
                 is_uncertain = not outcome.uncertain.isdisjoint(outcome.results)
                 raise with_uncertainty(error, MAY_BE_STORED) if is_uncertain else error
 
     def _retry_rule(self) -> RetryRule:
+        if (
+            self._transaction is not None
+        ):  # It is aborted after an error, so no attempt has an uncertain effect.
+            return leader_rule()
         effect = Effect.NOT_IDEMPOTENT if self._producer is None else Effect.IDEMPOTENT
         return leader_rule(effect)._replace(uncertainty=MAY_BE_STORED)
 
@@ -302,9 +344,13 @@ def request_producer(cluster: Cluster) -> Producer | None:
     return None if response.error_code else Producer(response.producer_id, response.producer_epoch)
 
 
-def with_sequence(batch: bytes, producer: Producer, sequence: int) -> bytes:
-    header = read_header(batch)._replace(
-        producer_id=producer.id, producer_epoch=producer.epoch, base_sequence=sequence
+def with_sequence(batch: bytes, producer: Producer, sequence: int, is_transactional: bool = False) -> bytes:
+    header = read_header(batch)
+    header = header._replace(
+        attributes=header.attributes | TRANSACTIONAL_BIT if is_transactional else header.attributes,
+        producer_id=producer.id,
+        producer_epoch=producer.epoch,
+        base_sequence=sequence,
     )
     records = memoryview(batch)[HEADER_SIZE:]
     return pack_header(header, [records]) + records

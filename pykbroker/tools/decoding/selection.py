@@ -48,6 +48,11 @@ class Selection:
         self.match_count += len(records)
         return records
 
+    def count_unfiltered(self, record_count: int) -> None:
+        """Count records that were not decoded, because there is no condition."""
+        self.read_count += record_count
+        self.match_count += record_count
+
     def _matches(self, record: DecodedRecord) -> bool:
         failures = []
         for field_filter in self._filters:

@@ -147,7 +147,7 @@ async def test_transient_creation_failure_returns_leader_not_available(
     """Sarama does not retry an error code that it does not expect."""
     async with controller_client(tmp_path) as client:
 
-        async def fail(names: list[str]) -> dict[str, ErrorCode]:
+        async def fail(names: list[str], client: str) -> dict[str, ErrorCode]:
             return dict.fromkeys(names, cause)
 
         broker: Any = SimpleNamespace(
