@@ -6,7 +6,8 @@ No clock is involved, so the brokers of a cluster come to nearly the same result
 
 A topic is *protected* if it is internal or compacted, or has unlimited retention. It never loses records. If such a topic is
 what fills the directory, deleting all others would only delay its rejection. So a topic also stays as it is while the
-largest protected one is at least PROTECTED_RATIO times as large.
+largest protected one is at least PROTECTED_RATIO times as large. That does not apply to the topic that is filling the
+directory at the moment, or a runaway producer could get a large protected topic rejected.
 
 Examples, with a limit of 64 MB and so a step of 2 MB:
 
@@ -46,9 +47,17 @@ def is_protected(
 
 
 def plan_deletion(
-    segment_sizes: Mapping[TopicPartition, Sequence[int]], protected: Container[str], limit_bytes: int
+    segment_sizes: Mapping[TopicPartition, Sequence[int]],
+    protected: Container[str],
+    limit_bytes: int,
+    growing: str | None = None,
 ) -> DeletionPlan:
-    """Plan the deletion for one directory. `segment_sizes` has the segments of each of its logs, oldest first."""
+    """Plan the deletion for one directory.
+
+    Args:
+        segment_sizes: The segments of each of its logs, oldest first.
+        growing: The topic that has got most of the latest writes.
+    """
     # Both kinds of heap hold negated sizes, so that the largest comes first.
     partition_heaps: dict[str, list[tuple[int, int]]] = {}
     topic_sizes: Counter[str] = Counter()
@@ -66,8 +75,9 @@ def plan_deletion(
     segment_counts: Counter[TopicPartition] = Counter()
     while topic_heap and total > limit_bytes - limit_bytes // STEPS:
         _, topic = heappop(topic_heap)
-        if topic_sizes[topic] * PROTECTED_RATIO <= largest_protected:
-            break
+        min_size = 0 if topic == growing else largest_protected // PROTECTED_RATIO
+        if topic_sizes[topic] <= min_size:
+            continue
 
         negated_log_size, index = heappop(partition_heaps[topic])
         freed = segment_sizes[topic, index][segment_counts[topic, index]]

@@ -12,9 +12,9 @@ topics, transaction markers and the metadata store. `pykbroker.log.dir.max.bytes
     blocked     always                                       if the directory is far above its limit
     internal    never                                        never
 
-Followers stop later than leaders. If all disks fill together, the leaders reject first, the ISRs stay large enough, and
-open transactions can still end. A rejection is reported like a failed write, and failed_log_dirs.py then moves the
-affected replicas to other brokers where that helps.
+Followers stop later than leaders, and never at a transaction marker. So if all disks fill together, the ISRs stay large
+enough, and open transactions can still end. A rejection is reported like a failed write, and failed_log_dirs.py then moves
+the affected replicas to other brokers where that helps.
 
 A periodic measurement would come too late, because a producer can write the whole margin in a tenth of a second. So the
 writes are counted. Each append adds its size to `unsampled_bytes`, and the one that reaches SAMPLE_BYTES is a *sample*. A
@@ -42,6 +42,8 @@ from pykbroker.base.text.words import format_bytes
 from pykbroker.core.cluster.topics import is_internal
 from pykbroker.core.size_limit import SETTING
 from pykbroker.log.directories.log_dir import LOCK
+from wire.errors import WireError
+from wire.records.batch import iterate_batches
 
 # The margin is this fraction of the disk, within these bounds. Many disks are shared and nearly full, so it stays small.
 MARGIN_SHARE = 16
@@ -50,6 +52,7 @@ MAX_MARGIN_BYTES = 32 * 1024 * 1024
 MAX_UNMEASURED_BYTES = 16 * 1024 * 1024  # Other programs write to the disk too.
 OTHER_TOPICS_FACTOR = 1 / 2
 FOLLOWERS_FACTOR = 3 / 4
+RECOVERY_FACTOR = 5 / 4
 # A main topic has this fraction of the sampled bytes, and of the margin. The latter matters after a restart.
 MAIN_TOPIC_SHARE = 1 / 8
 SAMPLE_BYTES = 64 * 1024
@@ -74,6 +77,7 @@ class DirectorySpace:
 
     Attributes:
         is_restricted: Some writes may be rejected. Appends need no check while this is false.
+        has_recovered: False from when the directory is full until it is clear of the margin, so that no replica flaps.
         unsampled_bytes: Writers add to this, and call `take_sample` when it reaches SAMPLE_BYTES.
         blocked_topics: The topics that the size limit has blocked.
         wakeup: Set when the directory has grown as `wake_after` has requested, or the settings have changed.
@@ -82,6 +86,7 @@ class DirectorySpace:
     def __init__(self, files: Files, path: str) -> None:
         self.path = path
         self.is_restricted = False
+        self.has_recovered = True
         self.unsampled_bytes = 0
         self.free_bytes = UNKNOWN
         self.margin_bytes = MIN_MARGIN_BYTES
@@ -125,6 +130,16 @@ class DirectorySpace:
         total = written.total()
         return f"Of the last {format_bytes(total)}, {writer} wrote {byte_count / total:.0%} to topic {topic}"
 
+    def find_growing_topic(self, byte_count: int) -> str | None:
+        """Return the topic that has got most of this many latest bytes, or None if nothing was sampled."""
+        written: Counter[str] = Counter()
+        for sample in reversed(self._samples):
+            written[sample.topic] += sample.byte_count
+            byte_count -= sample.byte_count
+            if byte_count <= 0:
+                break
+        return max(written, key=written.__getitem__, default=None)
+
     async def refresh(self, threads: Threads) -> None:
         """Measure the free space in a worker thread, or raise OSError."""
         self._update(*await threads.run(self._files.space, self.path))
@@ -138,6 +153,9 @@ class DirectorySpace:
         self.free_bytes = free_bytes if total_bytes else UNKNOWN  # Some file systems report only zeros.
         self.margin_bytes = min(max(total_bytes // MARGIN_SHARE, MIN_MARGIN_BYTES), MAX_MARGIN_BYTES)
         self._bytes_until_measurement = min((self.free_bytes - self.margin_bytes) / 4, MAX_UNMEASURED_BYTES)
+        self.has_recovered = self.free_bytes >= self.margin_bytes * (
+            1 if self.has_recovered else RECOVERY_FACTOR
+        )
         self.is_restricted = self.is_full or bool(self.blocked_topics)
 
     # The restrictions.
@@ -151,14 +169,9 @@ class DirectorySpace:
     def is_full(self) -> bool:
         return self.free_bytes < self.margin_bytes
 
-    @property
-    def is_clear_of_margin(self) -> bool:
-        """Whether a full directory has recovered. The distance keeps its replicas from flapping."""
-        return self.free_bytes >= 1.25 * self.margin_bytes
-
     def may_rejoin(self, topic: str) -> bool:
         """Return whether there is enough space again for an offline replica of this topic."""
-        return is_internal(topic) or (self.is_clear_of_margin and topic not in self.blocked_topics)
+        return is_internal(topic) or (self.has_recovered and topic not in self.blocked_topics)
 
     def rejection(self, topic: str, is_leader: bool) -> LackOfSpace | None:
         """Return why a replica takes no records according to the last measurement, or None."""
@@ -209,3 +222,10 @@ class DirectorySpaces(dict[str, DirectorySpace]):
     def for_log(self, log_path: str) -> DirectorySpace:
         path, _, _ = log_path.rpartition("/")
         return self[path]
+
+
+def has_only_markers(records: bytes | memoryview) -> bool:
+    try:
+        return all(header.is_control for _, header in iterate_batches(records))
+    except WireError:  # The append reports that.
+        return False

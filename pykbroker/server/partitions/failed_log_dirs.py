@@ -18,7 +18,8 @@ another replica joins the ISR first, the controller is notified as in step 2. se
 
 Usually a directory rejects records before its disk does (directory_space.py). That affects only the replicas whose records
 it rejects, and so never an internal topic. A leader then stays if the ISR would become smaller than `min.insync.replicas`
-without it: a successor could commit nothing, whereas this leader can still commit transaction markers.
+without it: a successor could commit nothing, whereas this leader can still commit transaction markers. It also stays
+if the size limit is the reason, because the other brokers usually have the same limit, and only a leader can delete.
 
 Kafka counterpart: ReplicaManager.handleLogDirFailure, which needs a restart to recover.
 """
@@ -172,7 +173,8 @@ class FailedLogDirs:
         """Return whether a replica has to go offline because its directory rejects its records."""
         if partition.is_offline or self._is_only_replica(partition):
             return False
-        if partition.is_leader and len(partition.isr) <= partition.min_isr:
+        is_blocked = partition.topic in partition.space.blocked_topics
+        if partition.is_leader and (is_blocked or len(partition.isr) <= partition.min_isr):
             return False
         return partition.space.rejection(partition.topic, partition.is_leader) is not None
 
@@ -303,7 +305,7 @@ class FailedLogDirs:
         if self._has_hanging_flushes(directory):
             return False
         offline = [each for each in self._recoverable() if directory_of(each) == directory]
-        if offline and not offline[0].space.is_clear_of_margin:
+        if offline and not offline[0].space.has_recovered:
             with suppress(OSError):  # The probe below then fails too.
                 await offline[0].space.refresh(self._threads)
         readable = [

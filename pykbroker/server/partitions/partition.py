@@ -73,7 +73,7 @@ from pykbroker.server.partitions.batch_order import (
     check_rejected_batches,
     is_stored_already,
 )
-from pykbroker.server.partitions.directory_space import SAMPLE_BYTES
+from pykbroker.server.partitions.directory_space import SAMPLE_BYTES, has_only_markers
 from pykbroker.server.partitions.disk_faults import DiskFaults
 from pykbroker.server.partitions.flush_rule import NO_FLUSH, choose_flush_rule
 from pykbroker.server.partitions.flush_status import FlushStatus
@@ -802,7 +802,7 @@ class Partition:
             if log.unflushed_truncation.is_set and log.failure is None:
                 raise self._unflushed_truncation_error()
             space = self.space
-            if space.is_restricted:
+            if space.is_restricted and not has_only_markers(records):
                 self.check_space()
             try:
                 log.append_as_follower(records, now_ms, file)

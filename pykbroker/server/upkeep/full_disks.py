@@ -107,7 +107,7 @@ class FullDisks:
         path = directory.path
         reserve.size = self._reserve_bytes()
         was_full = path in self._full
-        if await self._is_full(path, was_full, probes=has_failed or was_full):
+        if await self._is_full(path, probes=has_failed or was_full):
             self._full.add(path)
             for _ in self._replicas.open_deferred():
                 await trio.lowlevel.checkpoint()
@@ -122,12 +122,12 @@ class FullDisks:
             if self._is_over_limit(path):
                 await self._free_space(path, reserve)
 
-    async def _is_full(self, path: str, was_full: bool, probes: bool) -> bool:
+    async def _is_full(self, path: str, probes: bool) -> bool:
         """Measure a directory, and return whether it is full. Only a probe shows that a quota is exhausted."""
         space = self._replicas.spaces[path]
         try:
             await space.refresh(self._threads)
-            is_full = not space.is_clear_of_margin if was_full else space.is_full
+            is_full = not space.has_recovered
             if probes and not is_full:
                 await self._threads.run(write_probe, self._log_dirs.files, path)
         except OSError as error:

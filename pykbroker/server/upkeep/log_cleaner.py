@@ -13,6 +13,7 @@ log is marked uncleanable. Both are logged.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
+from dataclasses import replace
 from functools import partial
 from operator import itemgetter
 
@@ -143,6 +144,10 @@ class LogCleaner:
         is_busy = (partition.topic, partition.index) in self._busy
         if is_busy or log in self._uncleanable or not self._may_clean(partition, log.token):
             return None
+        if (
+            partition.topic in partition.space.blocked_topics
+        ):  # No further record could make the log dirty enough.
+            settings = replace(settings, min_cleanable_dirty_ratio=0.0)
         now_ms = self._now_ms()
         try:
             if needs_roll:

@@ -1,7 +1,7 @@
 """What a new size limit would delete, and where it would free nothing, for the commands that change settings.
 
-Brokers report the size of each log, but not its segments. So this assumes that every segment is as large as
-`segment.bytes` allows, which overestimates what a limit has to delete.
+Brokers report the size of each log, but not its segments. With segments as large as `segment.bytes` allows, the
+largest topic loses most. With small ones, it loses less, and the next topic more. So the prediction covers both.
 """
 
 from __future__ import annotations
@@ -29,6 +29,7 @@ from pykbroker.tools.client.topic_lookup import require_topics
 Changes = Mapping[str, str | None]
 SEGMENT_BYTES = "segment.bytes"
 RETENTION_BYTES = "retention.bytes"
+SMALL_SEGMENTS_PER_LOG = 16
 
 
 def size_limit_warning(cluster: Cluster, kind: int, name: str, changes: Changes) -> str | None:
@@ -77,7 +78,9 @@ def _describe_effects(cluster: Cluster, node: int, limit_bytes: int) -> Iterator
         if losses:
             effects.append(f"permanently deletes, on all replicas, {join_first(losses)}")
         if not suffices:
-            effects.append("rejects the records of its largest topic, because too little may be deleted")
+            effects.append(
+                "rejects the records of the largest topic that is compacted or has unlimited retention"
+            )
         if effects:
             directory = f"Log directory {log_dir.log_dir} of broker {node} has {format_bytes(total)}"
             yield f"{directory}, so this {', and '.join(effects)}."
@@ -87,7 +90,6 @@ def _predict_losses(
     sizes: Mapping[TopicPartition, int], settings: Mapping[str, Mapping[str, str]], limit_bytes: int
 ) -> tuple[list[str], bool]:
     """Describe what each topic of one directory loses, and return whether that brings it within the limit."""
-    segments = {key: _split(size, int(settings[key[0]][SEGMENT_BYTES])) for key, size in sizes.items()}
     protected = {
         topic
         for topic, own in settings.items()
@@ -95,20 +97,28 @@ def _predict_losses(
             topic, parse_list(own["cleanup.policy"]), int(own["retention.ms"]), int(own[RETENTION_BYTES])
         )
     }
-    plan = plan_deletion(segments, protected, limit_bytes)
-
-    stored: Counter[str] = Counter()
+    large = {key: _split(size, int(settings[key[0]][SEGMENT_BYTES])) for key, size in sizes.items()}
+    small = {key: _split(size, size // SMALL_SEGMENTS_PER_LOG + 1) for key, size in sizes.items()}
     lost: Counter[str] = Counter()
-    for key, size in sizes.items():
-        topic, _ = key
-        stored[topic] += size
-        lost[topic] += sum(segments[key][: plan.segment_counts.get(key, 0)])
+    suffices = True
+    for segments in large, small:
+        plan = plan_deletion(segments, protected, limit_bytes)
+        lost |= _sum_by_topic({key: sum(segments[key][:count]) for key, count in plan.segment_counts.items()})
+        suffices = suffices and plan.suffices
+
+    stored = _sum_by_topic(sizes)
     losses = [
-        f"up to {format_bytes(size)} of the {format_bytes(stored[topic])} of topic {topic}"
+        f"up to about {format_bytes(size)} of the {format_bytes(stored[topic])} of topic {topic}"
         for topic, size in lost.most_common()
-        if size
     ]
-    return losses, plan.suffices
+    return losses, suffices
+
+
+def _sum_by_topic(sizes: Mapping[TopicPartition, int]) -> Counter[str]:
+    sums: Counter[str] = Counter()
+    for (topic, _), size in sizes.items():
+        sums[topic] += size
+    return sums
 
 
 def _split(size: int, segment_bytes: int) -> list[int]:

@@ -127,6 +127,19 @@ async def test_transaction_commits_after_all_disks_have_filled_together(world):
 
 
 @in_world(delay_s=0.001, within_s=1000)
+async def test_followers_take_a_marker_when_they_take_no_records(world):
+    async with Cluster.running(world, 3, **REPLICATED) as cluster:
+        await cluster.create_topic("orders")
+        producer = await begin_transaction(cluster)
+        for broker_id in cluster.brokers:
+            leave_free(cluster, broker_id, 1_000_000)
+        await trio.sleep(6)
+        await producer.end_transaction(committed=True)
+        await trio.sleep(1)
+        assert await producer.read_committed("orders") == [(0, b"first")]
+
+
+@in_world(delay_s=0.001, within_s=1000)
 async def test_follower_with_a_full_disk_keeps_only_its_internal_replicas_in_sync(world):
     async with Cluster.running(world, 3, **REPLICATED) as cluster:
         await create_topic_on(cluster, "debug", 0, 1, 2)

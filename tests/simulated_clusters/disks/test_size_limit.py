@@ -17,6 +17,7 @@ from tests.support.world.full_disks import SingleBroker, flood, write
 from tests.support.world.share_member import ShareMember, configure_group
 from tests.support.world.transactional import ClusterClient, TransactionalProducer
 from wire.errors import ErrorCode
+from wire.records.record import Record, build_batch
 
 LIMIT = 8_000_000
 LIMITED = {SETTING: str(LIMIT), "pykbroker.metrics.listen": f"b{{id}}:{PORT}", "min.insync.replicas": "2"}
@@ -130,6 +131,50 @@ async def test_runaway_topic_is_rejected_beside_a_larger_idle_one(world):
 
 
 @in_world(within_s=1000)
+async def test_runaway_topic_does_not_get_a_large_protected_one_rejected(world):
+    async with SingleBroker.running(world, 1, **LIMITED) as cluster:
+        await create_topics(cluster, ledger=UNLIMITED_RETENTION, debug={})
+        await flood(cluster, "ledger", 7)
+        for _ in range(4):
+            assert await flood(cluster, "debug", 1) == SUCCESS
+            await trio.sleep(6)
+            assert await write(cluster, "ledger", 10) == ErrorCode.NONE
+        assert stored_bytes(cluster) <= LIMIT
+
+
+@in_world(within_s=1000)
+async def test_topic_beside_a_rejected_one_keeps_its_size_and_its_producers(world):
+    async with SingleBroker.running(world, 1, **LIMITED) as cluster:
+        await create_topics(cluster, orders={}, junk=UNLIMITED_RETENTION)
+        await flood(cluster, "orders", 1)
+        await trio.sleep(6)
+        for _ in range(4):
+            assert STORAGE_ERROR in await flood(cluster, "junk", 8)
+            assert await flood(cluster, "orders", 1) == SUCCESS
+        await trio.sleep(2)
+        assert stored_bytes(cluster, topic="orders") > 1_000_000
+        assert stored_bytes(cluster) < LIMIT * 9 / 8
+
+
+@in_world(within_s=1000)
+async def test_rejected_topic_is_compacted_below_its_dirty_ratio(world):
+    async with SingleBroker.running(world, 1, **LIMITED) as cluster:
+        await create_topics(cluster, state={"cleanup.policy": "compact"})
+
+        async def update(key):
+            batch = build_batch([Record(0, cluster.record_time_ms(), b"%d" % key, bytes(200_000))])
+            await trio.sleep(1)
+            return (await cluster.send_batch(0, "state", batch)).error_code
+
+        for key in range(25):
+            await update(key)
+        await trio.sleep(60)
+        assert STORAGE_ERROR in [await update(key) for key in range(25)]
+        await trio.sleep(30)
+        assert await update(0) == ErrorCode.NONE
+
+
+@in_world(within_s=1000)
 async def test_open_transaction_stops_the_deletion_until_it_ends(world):
     async with SingleBroker.running(world, 1, **LIMITED) as cluster:
         await create_topics(cluster, orders={}, debug={})
@@ -163,6 +208,33 @@ async def test_brokers_with_equal_limits_stay_in_sync(world, caplog, partitions)
             assert len({log_start(cluster, "debug", each, index) for each in cluster.brokers}) == 1
 
 
+@pytest.mark.parametrize("settings", [{}, UNLIMITED_RETENTION])
+@in_world(delay_s=0.001, within_s=1000)
+async def test_transaction_ends_in_a_rejected_topic_whose_replicas_stay_in_sync(world, settings):
+    async with Cluster.running(world, 3, **LIMITED) as cluster:
+        await create_topics(cluster, debug=settings)
+        producer = TransactionalProducer(cluster, "service")
+        await producer.init_transactions()
+        await producer.send("debug", 0, b"open")
+        await trio.sleep(6)
+
+        assert await flood(cluster, "debug", 11) == {ErrorCode.NONE, STORAGE_ERROR}
+        await producer.end_transaction(committed=True)
+        await trio.sleep(5)
+        leader = cluster.brokers[await cluster.leader("debug")].replicas.partition("debug", 0)
+        assert (leader.last_stable_offset, len(leader.isr)) == (leader.log_end_offset, 3)
+        assert await write(cluster, "debug") == (STORAGE_ERROR if settings else ErrorCode.NONE)
+
+
+@in_world(delay_s=0.001, within_s=1000)
+async def test_broker_with_more_replicas_than_its_leaders_deletes_from_its_own_partitions(world):
+    async with Cluster.running(world, 3, **LIMITED) as cluster:
+        await cluster.create_topic("debug", 2, replicas=2)
+        await trio.sleep(6)
+        assert await flood(cluster, "debug", 14, 2) == SUCCESS
+        assert max(stored_bytes(cluster, each) for each in cluster.brokers) < LIMIT * 6 / 5
+
+
 @in_world(delay_s=0.001, within_s=1000)
 async def test_lowered_limit_is_not_deleted_once_by_each_leader(world):
     async with Cluster.running(world, 3, **LIMITED) as cluster:
@@ -185,11 +257,11 @@ async def test_follower_above_its_limit_leaves_the_isr_and_deletes_nothing(world
         started = trio.current_time()
         assert await flood(cluster, "debug", 12) == SUCCESS
         assert trio.current_time() - started < 5  # No write has waited for replica.lag.time.max.ms.
-        await cluster.produce("orders", b"one")
+        assert await flood(cluster, "orders", 1) == SUCCESS
         await trio.sleep(60)
         assert (cluster.isr("debug"), cluster.isr("orders")) == ({0, 1}, {0, 1, 2})
         assert {log_start(cluster, "debug", each) for each in cluster.brokers} == {0}
-        assert stored_bytes(cluster, 2) < LIMIT * 10 / 8
+        assert stored_bytes(cluster, 2, "debug") < LIMIT * 10 / 8
         assert await metric(cluster, "limit_blocked_topic", 2, topic="debug") == 1
 
         assert await delete_records(cluster, "debug", 40) in (0, ErrorCode.REQUEST_TIMED_OUT)

@@ -27,6 +27,11 @@ def test_largest_unprotected_topic_gives_way(sizes, lost, suffices):
     assert plan == ({(topic, 0): count for topic, count in lost.items()}, suffices)
 
 
+def test_growing_topic_gives_way_however_small_it_is():
+    plan = plan_deletion(logs(orders=5, debug=4, audit=56), {"audit"}, 64, growing="debug")
+    assert plan == ({("debug", 0): 3}, True)
+
+
 def test_topic_is_as_large_as_all_its_partitions_and_its_largest_partition_gives_way():
     sizes = {("orders", 0): [10, 20], ("debug", 0): [5, 5], ("debug", 1): [5, 10], ("debug", 2): [5, 5]}
     assert plan_deletion(sizes, (), 64).segment_counts == {("debug", 1): 1}

@@ -1,16 +1,14 @@
 """Which topics a log directory blocks, when deleting does not bring it below its size limit.
 
-The first is the topic that should have given way, or else the largest. That may be an idle archive, while a smaller topic
-keeps growing. So after each further step of growth, the topic that has grown most is blocked too. All of them are unblocked
-together, when the directory is within its limit again.
+The first is the largest of those that cannot give way. That may be an idle archive, while a smaller topic keeps growing. So
+when the others have grown by another step, the one that has grown most is blocked too. All of them are unblocked together,
+when the directory is within its limit again.
 """
 
 from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Collection
-
-from pykbroker.core.cluster.topics import is_internal
 
 
 class Blocking:
@@ -23,25 +21,20 @@ class Blocking:
     def clear(self) -> None:
         self.topics = frozenset()
 
-    def extend(self, sizes: Counter[str], overdue: Collection[str], step_bytes: int) -> str | None:
+    def update(self, sizes: Counter[str], culprits: Collection[str], step_bytes: int) -> str | None:
         """Block another topic if that is due, and return it.
 
         Args:
             sizes: The bytes of each topic in the directory.
-            overdue: The topics with segments that should have been deleted, but that this broker cannot delete.
+            culprits: The topics that keep it above the limit, because this broker may not delete their records.
         """
         self.topics = self.topics.intersection(sizes)  # A topic may have been deleted or reassigned.
-        candidates = [topic for topic in sizes if topic not in self.topics and not is_internal(topic)]
-        if self.topics:
-            weights = sizes - self._sizes_at_last_block
-            if sum(weights[topic] for topic in candidates) < step_bytes:
-                return None
-        else:
-            weights = sizes
-            candidates = sorted(overdue) or candidates
+        candidates = sorted(set(culprits) - self.topics)
+        weights = sizes - self._sizes_at_last_block if self.topics else sizes
+        if not candidates or (self.topics and sum(weights[topic] for topic in candidates) < step_bytes):
+            return None
 
-        chosen = max(candidates, key=weights.__getitem__, default=None)
-        if chosen is not None:
-            self.topics |= {chosen}
-            self._sizes_at_last_block = sizes
+        chosen = max(candidates, key=weights.__getitem__)
+        self.topics |= {chosen}
+        self._sizes_at_last_block = sizes
         return chosen

@@ -14,6 +14,7 @@ import trio
 from pykbroker.base.machine.clock import Clock
 from pykbroker.base.machine.time_slice import TimeSlice
 from pykbroker.config.broker import BrokerConfig
+from pykbroker.core.cluster.topics import is_internal
 from pykbroker.core.size_limit import SETTING, STEPS, is_protected, plan_deletion
 from pykbroker.log.log import Log
 from pykbroker.server.partitions.directory_space import DirectorySpace
@@ -24,6 +25,7 @@ from pykbroker.server.upkeep.size_limit.blocking import Blocking
 from pykbroker.server.upkeep.size_limit.reports import GroupLosses, LimitReports
 
 CEILING_STEPS = 4
+FOLLOWER_CEILING_STEPS = 6
 # A segment is rolled at this fraction of its log, or at a step if that is less. Smaller ones would cost more than they save.
 SEGMENTS_PER_LOG = 8
 MIN_SEGMENT_BYTES = 256 * 1024
@@ -137,19 +139,54 @@ class SizeLimiter:
         self.reports.log_deletions(self.limit_bytes)
 
     async def _enforce(self, partitions: Sequence[Partition], turns: TimeSlice) -> None:
-        planned, suffices = _plan(partitions, self.limit_bytes)
+        protected = {each.topic for each in partitions if _is_protected(each)}
+        # Beside a blocked topic, any other one would seem to be growing, and would have to make room for it.
+        growing = None if self._blocking.topics else self.space.find_growing_topic(self._step_bytes)
+        planned, suffices = _plan(partitions, protected, self.limit_bytes, growing)
+        overdue = await self._delete_planned(planned, turns)
+
+        has_grace = trio.current_time() < self._grace_ends_at
+        if not has_grace:
+            if suffices:
+                substitutes = [each for each in partitions if each.topic in overdue and each.is_leader]
+            else:
+                substitutes = [each for each in partitions if each.topic not in protected]
+            await self._delete_above_ceiling(partitions, substitutes, turns)
+        self.size_bytes = sum(each.log.size_bytes for each in partitions)
+
+        sizes = await _live_sizes(partitions, turns) if self.is_over_limit else Counter()
+        excess_bytes = sizes.total() - self.limit_bytes
+        if excess_bytes <= 0:
+            self._unblock()
+            return
+        if not suffices:
+            self._block(sizes, {topic for topic in protected if not is_internal(topic)}, is_overdue=False)
+        elif excess_bytes > CEILING_STEPS * self._step_bytes and not has_grace:
+            self._block(sizes, overdue, is_overdue=True)
+        blocks_followers = excess_bytes > FOLLOWER_CEILING_STEPS * self._step_bytes and not has_grace
+        self.space.block(self._blocking.topics, blocks_followers)
+
+    async def _delete_above_ceiling(
+        self, partitions: Sequence[Partition], substitutes: Sequence[Partition], turns: TimeSlice
+    ) -> None:
+        """Keep the directory a step below its ceiling at the cost of these logs, if they can keep a step of their own."""
+        other_bytes = sum(each.log.size_bytes for each in partitions) - sum(
+            each.log.size_bytes for each in substitutes
+        )
+        allowed_bytes = self.limit_bytes + (CEILING_STEPS - 1) * self._step_bytes - other_bytes
+        if allowed_bytes >= self._step_bytes:
+            planned, _ = _plan(substitutes, (), allowed_bytes)
+            await self._delete_planned(planned, turns)
+
+    async def _delete_planned(self, planned: Sequence[PlannedLog], turns: TimeSlice) -> set[str]:
+        """Return the *overdue* topics, which have planned segments that this broker could not delete."""
         overdue = set()
         for partition, last_base_offset in planned:
             await turns.yield_if_due()
             self._delete(partition, last_base_offset)
             if partition.log.segments.first_offset <= last_base_offset:
                 overdue.add(partition.topic)
-
-        self.size_bytes = sum(each.log.size_bytes for each in partitions)
-        if self.is_over_limit:
-            await self._update_blocks(partitions, overdue, suffices, turns)
-        else:
-            self._unblock()
+        return overdue
 
     # Rolling and deleting.
 
@@ -194,28 +231,10 @@ class SizeLimiter:
 
     # Blocking.
 
-    async def _update_blocks(
-        self, partitions: Sequence[Partition], overdue: Collection[str], plan_suffices: bool, turns: TimeSlice
-    ) -> None:
-        # A follower whose segments end elsewhere than its leader's keeps some deleted records. If those blocked it,
-        # its leader might never get the records with which it deletes the rest.
-        sizes: Counter[str] = Counter()
-        for partition in partitions:
-            await turns.yield_if_due()
-            if not partition.closed:
-                sizes[partition.topic] += partition.log.size_bytes - _deleted_prefix_bytes(partition.log)
-        size_bytes = sizes.total()
-        if size_bytes <= self.limit_bytes:
-            self._unblock()
-            return
-
-        is_above_ceiling = size_bytes > self.limit_bytes + CEILING_STEPS * self._step_bytes
-        has_waited_enough = is_above_ceiling and trio.current_time() >= self._grace_ends_at
-        if has_waited_enough or not plan_suffices:
-            topic = self._blocking.extend(sizes, overdue if plan_suffices else (), self._step_bytes)
-            if topic is not None:
-                self.reports.log_block(topic, plan_suffices, size_bytes, self.limit_bytes)
-        self.space.block(self._blocking.topics, blocks_followers=has_waited_enough)
+    def _block(self, sizes: Counter[str], culprits: Collection[str], is_overdue: bool) -> None:
+        topic = self._blocking.update(sizes, culprits, self._step_bytes)
+        if topic is not None:
+            self.reports.log_block(topic, is_overdue, sizes.total(), self.limit_bytes)
 
     def _unblock(self) -> None:
         if self.space.blocked_topics:
@@ -224,12 +243,13 @@ class SizeLimiter:
         self.space.block(self._blocking.topics, blocks_followers=False)
 
 
-def _plan(partitions: Sequence[Partition], limit_bytes: int) -> tuple[list[PlannedLog], bool]:
+def _plan(
+    partitions: Sequence[Partition], protected: Collection[str], limit_bytes: int, growing: str | None = None
+) -> tuple[list[PlannedLog], bool]:
     """Return the logs that give way, and whether that brings the directory within its limit."""
     by_key = {(each.topic, each.index): each for each in partitions}
-    protected = {each.topic for each in partitions if _is_protected(each)}
     sizes = {key: [segment.size for segment in each.log.segments] for key, each in by_key.items()}
-    plan = plan_deletion(sizes, protected, limit_bytes)
+    plan = plan_deletion(sizes, protected, limit_bytes, growing)
     planned = [
         PlannedLog(by_key[key], by_key[key].log.segments.base_offsets[count - 1])
         for key, count in plan.segment_counts.items()
@@ -242,6 +262,20 @@ def _is_protected(partition: Partition) -> bool:
     return is_protected(
         partition.topic, settings.cleanup_policy, settings.retention_ms, settings.retention_bytes
     )
+
+
+async def _live_sizes(partitions: Sequence[Partition], turns: TimeSlice) -> Counter[str]:
+    """Return the bytes of each topic without its deleted records.
+
+    A follower whose segments end elsewhere than its leader's keeps some of those. If they blocked it, its leader might never
+    get the records with which it deletes the rest.
+    """
+    sizes: Counter[str] = Counter()
+    for partition in partitions:
+        await turns.yield_if_due()
+        if not partition.closed:
+            sizes[partition.topic] += partition.log.size_bytes - _deleted_prefix_bytes(partition.log)
+    return sizes
 
 
 def _deleted_prefix_bytes(log: Log) -> int:
