@@ -19,6 +19,7 @@ from pykbroker.cli.kafka_scripts.script import ignored_options, merge_properties
 from pykbroker.cli.records.produce import CODECS
 from pykbroker.cli.records.record_lines import numbered_lines
 from pykbroker.tools.client.errors import CommandError
+from pykbroker.tools.client.partitioner import LIBRDKAFKA_PARTITIONERS, PARTITIONERS
 from pykbroker.tools.client.record_sender import OutgoingRecord, RecordSender
 from pykbroker.tools.client.topic_requests import auto_create
 
@@ -74,6 +75,11 @@ def kafka_console_producer(
     compression_codec: str | None = option(
         "", "[none; gzip if not named]", bare_value="gzip", choices=CODECS
     ),
+    partitioner: str | None = option(
+        "",
+        "Kafka's script lacks this. With crc32, a key chooses its partition as in librdkafka. [murmur2]",
+        choices=PARTITIONERS,
+    ),
     sync: bool = flag("Wait for each record's acknowledgement before reading the next line."),
     settings: ProducerOptions = options(ProducerOptions),
     cluster: Cluster = connection_options(
@@ -97,6 +103,8 @@ def kafka_console_producer(
     overrides = {name.replace("_", "."): text for name, text in vars(settings).items() if text is not None}
     if compression_codec is not None:
         overrides["compression.type"] = compression_codec
+    if partitioner is not None:
+        overrides["partitioner"] = LIBRDKAFKA_PARTITIONERS[partitioner]
     auto_create(cluster, topic)
     is_terminal = sys.stdin.isatty()
     with RecordSender(cluster, topic, overrides) as sender:

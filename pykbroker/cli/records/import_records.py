@@ -15,9 +15,11 @@ from pykbroker.cli.common.command_tree import command
 from pykbroker.cli.common.options import argument, flag, option
 from pykbroker.cli.common.progress import Progress
 from pykbroker.cli.common.tables import print_rows
+from pykbroker.cli.records.partitioner_option import PARTITIONER
 from pykbroker.cli.records.produce import CODECS
 from pykbroker.errors import StartError
 from pykbroker.tools.client.errors import CommandError, print_notice
+from pykbroker.tools.client.key_placement import KeyPlacer, Placement, UnknownPartitioner
 from pykbroker.tools.client.partial_import import read_tails, require_prefix, skip_imported
 from pykbroker.tools.client.record_chunks import RecordChunk
 from pykbroker.tools.client.record_files.atomic_files import is_stream
@@ -49,6 +51,7 @@ def import_records(
     source: str = argument("FILE|DIR"),
     topic: str = option("NAME", "The topic to write to, which must exist."),
     by_key: bool = flag("Partition the records by key instead of keeping the partitions in the file."),
+    partitioner: str | None = PARTITIONER,
     table: bool = flag("Write each row of a CSV file as a JSON object, whatever its columns are."),
     key_column: str | None = option("NAME", "The column that has each record's key. It implies --table."),
     key_encoding: str | None = option("", "How the file writes keys. [detected]", choices=ENCODINGS),
@@ -96,11 +99,18 @@ def import_records(
         hint = "--resume writes only the missing records of this file, and --append writes all of them"
         raise CommandError(f"topic {topic} already has {count}, and {DUPLICATE_WARNING}; {hint}")
 
+    given_placement = None if partitioner is None else Placement(partitioner)
+    if not append:
+        # The topic had no keys when the import began, and a resumed import has to place them as that run did.
+        given_placement = given_placement or Placement()
+    placer = KeyPlacer(cluster, topic, given_placement)
     retention = None if allow_expired else RetentionCheck.for_topic(cluster, topic)
 
     def read_chunks(is_first_pass: bool, allows_outlines: bool = False) -> Iterator[AssignedChunk]:
         state.allows_outlines = allows_outlines
-        chunks = assign_partitions(read_source(source, topic, state), writer.partitions, by_key, topic)
+        chunks = assign_partitions(
+            read_source(source, topic, state), writer.partitions, by_key, topic, placer.choose_partition
+        )
         return check_retention(chunks, retention, topic) if retention and is_first_pass else chunks
 
     if dry_run:
@@ -147,7 +157,7 @@ def check_file(chunks: Iterable[AssignedChunk]) -> None:
             for _, chunk in chunks:
                 count += chunk.count
                 progress.update(f"{count:,} records checked")
-        except (MissingPartition, MixedTopics, WouldExpire):
+        except (MissingPartition, MixedTopics, UnknownPartitioner, WouldExpire):
             raise
         except CommandError:  # The records before a malformed one can still be written.
             pass

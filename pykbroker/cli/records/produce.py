@@ -13,10 +13,13 @@ from pykbroker.cli.common.client_options import CLUSTER, Cluster, parse_pairs
 from pykbroker.cli.common.command_tree import command
 from pykbroker.cli.common.options import argument, option, options
 from pykbroker.cli.common.progress import Progress
+from pykbroker.cli.records.partitioner_option import PARTITIONER
 from pykbroker.cli.records.record_lines import LineFormat, line_blocks, to_unicode
 from pykbroker.cli.records.schema_options import SchemaOptions
 from pykbroker.tools.client.errors import CommandError, print_notice
-from pykbroker.tools.client.record_sender import ANY_PARTITION, RecordSender
+from pykbroker.tools.client.key_placement import BOTH_OPTIONS, KeyPlacer, Placement, UnknownPartitioner
+from pykbroker.tools.client.partitioner import LIBRDKAFKA_PARTITIONERS
+from pykbroker.tools.client.record_sender import ANY_PARTITION, OutgoingRecord, RecordSender
 from pykbroker.tools.client.topic_lookup import require_topics
 from pykbroker.tools.client.topic_requests import auto_create_unless_typo
 
@@ -39,6 +42,7 @@ def produce(
     headers: tuple[str, ...] = option("--header NAME=VALUE", "A header of all records; may be repeated."),
     null: str | None = option("TEXT", "Write this value as null: a tombstone in a compacted topic."),
     partition: int | None = option("N", "The partition of all records. [chosen by the key]", minimum=0),
+    partitioner: str | None = PARTITIONER,
     compression: str = option("", shown_default="none", choices=CODECS),
     schemas: SchemaOptions = options(SchemaOptions),
     cluster: Cluster = CLUSTER,
@@ -50,13 +54,14 @@ def produce(
             2,
         )
     unit = "value" if values else "line"
+    has_keys = key is not None or bool(key_separator)
     line_format = LineFormat(
         unit,
         None if key is None else os.fsencode(key),
         os.fsencode(key_separator or ""),
         None if null is None else os.fsencode(null),
         [(to_unicode(name), os.fsencode(value)) for name, value in parse_pairs("--header", headers)],
-        *schemas.serializers(topic, has_keys=key is not None or bool(key_separator)),
+        *schemas.serializers(topic, has_keys=has_keys),
     )
     auto_create_unless_typo(cluster, topic)
     (metadata,) = require_topics(cluster, [topic])
@@ -64,27 +69,54 @@ def produce(
     if partition is not None and partition not in partitions:
         raise CommandError(f"topic {topic} has no partition {partition}; it has {partitions}")
     target = ANY_PARTITION if partition is None else partition
+
     settings = {"compression.type": compression}
+    is_configured = partitioner is None and "partitioner" in cluster.client.values
+    placer = None
+    if has_keys and partition is None and not is_configured:
+        given = None if partitioner is None else Placement(partitioner)
+        placer = KeyPlacer(cluster, topic, given, advice=f"{BOTH_OPTIONS}, or give --partition")
+        settings["partitioner"] = LIBRDKAFKA_PARTITIONERS[placer.placement.partitioner]
+
     with RecordSender(cluster, topic, settings, unit) as sender, Progress() as progress:
         if values:
             for number, value in enumerate(values, 1):
-                sender.send(number, line_format.record(os.fsencode(value), number), target)
+                sender.send(number, checked_record(line_format, os.fsencode(value), number, placer), target)
         else:
             if sys.stdin.isatty():
                 print_notice("Each line becomes a record. Press Ctrl-D to finish.")
             for first_number, lines in line_blocks(stdin_reader(sender.poll)):
-                send_lines(sender, line_format, first_number, lines, target)
+                send_lines(sender, line_format, first_number, lines, target, placer)
                 sender.poll()
                 progress.update(f"{sender.written:,} records")
     print_notice(f"{pluralize(sender.written, 'record')} written to {topic}")
 
 
 def send_lines(
-    sender: RecordSender, line_format: LineFormat, first_number: int, lines: Sequence[bytes], partition: int
+    sender: RecordSender,
+    line_format: LineFormat,
+    first_number: int,
+    lines: Sequence[bytes],
+    partition: int,
+    placer: KeyPlacer | None,
 ) -> None:
     if line_format.is_verbatim and not line_format.headers:
         sender.send_values(first_number, line_format.key, lines, partition)
         return
     for number, line in enumerate(lines, first_number):
         if not line_format.skips(line):
-            sender.send(number, line_format.record(line, number), partition)
+            sender.send(number, checked_record(line_format, line, number, placer), partition)
+
+
+def checked_record(
+    line_format: LineFormat, line: bytes, number: int, placer: KeyPlacer | None
+) -> OutgoingRecord:
+    """Return the record of a line. Raise CommandError for a tombstone that could miss its key."""
+    record = line_format.record(line, number)
+    is_tombstone = record.value is None and record.key is not None
+    if is_tombstone and placer is not None:
+        try:
+            placer.check_tombstone()
+        except UnknownPartitioner as error:
+            raise CommandError(f"{line_format.unit} {number}: {error}") from None
+    return record

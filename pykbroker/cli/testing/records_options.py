@@ -5,7 +5,8 @@ from __future__ import annotations
 import click
 
 from pykbroker.cli.common.options import Options, option
-from pykbroker.testing.data.record_form import FORMS, PARTITIONERS, RecordForm
+from pykbroker.testing.data.record_form import FORMS, RecordForm
+from pykbroker.tools.client.partitioner import PARTITIONERS
 
 
 class RecordsOptions(Options):

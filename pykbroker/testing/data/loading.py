@@ -17,9 +17,10 @@ from pykbroker.base.text.words import pluralize
 from pykbroker.core.cluster.topics import invalid_topic_name, is_internal
 from pykbroker.errors import ApiError, ExitCode, StartError
 from pykbroker.testing.data import contents
-from pykbroker.testing.data.record_form import RecordForm, partition_of_key
+from pykbroker.testing.data.record_form import RecordForm
 from pykbroker.testing.data.reset import set_topic_config
 from pykbroker.tools.client.errors import CommandError, print_notice
+from pykbroker.tools.client.partitioner import partition_for_key
 from pykbroker.tools.client.record_chunks import RecordChunk, to_chunks
 from pykbroker.tools.client.record_files.import_options import ImportOptions
 from pykbroker.tools.client.record_files.import_source import read_source, spark_parts
@@ -46,6 +47,9 @@ class TopicRecords(NamedTuple):
     chunks: list[RecordChunk]
     read_ms: int
     partitioner: str
+
+    def choose_partition(self, key: bytes, _value: bytes | None, partitions: int) -> int:
+        return partition_for_key(key, partitions, self.partitioner)
 
     @property
     def size(self) -> int:
@@ -116,8 +120,9 @@ def write_records(api: RecordMethods, records: TopicRecords) -> None:
                 f"the file has partition {needed - 1}, but topic {name} has {pluralize(topic.partitions, 'partition')}"
             )
         keep_old_records(api, topic, records)
-        choose = partial(partition_of_key, records.partitioner)
-        for partition, chunk in assign_partitions(records.chunks, topic.partitions, False, name, choose):
+        for partition, chunk in assign_partitions(
+            records.chunks, topic.partitions, False, name, records.choose_partition
+        ):
             api._leader(name, partition).run(contents.append, name, partition, chunk.decode())
     except BaseException:
         # The corrected file may need other partitions, or begin with other records.
@@ -239,9 +244,10 @@ def unloaded_chunks(api: RecordMethods, records: TopicRecords, offsets: Sequence
         return []
 
     expected: list[list[Record]] = [[] for _ in offsets]
-    choose = partial(partition_of_key, records.partitioner)
     try:
-        for partition, chunk in assign_partitions(records.chunks, len(offsets), False, records.topic, choose):
+        for partition, chunk in assign_partitions(
+            records.chunks, len(offsets), False, records.topic, records.choose_partition
+        ):
             expected[partition] += chunk.decode()
     except MissingPartition:
         return []

@@ -3,12 +3,10 @@
 from __future__ import annotations
 
 from typing import NamedTuple
-from zlib import crc32
 
-from pykbroker.tools.client.partitioner import partition_for_key
+from pykbroker.tools.client.partitioner import PARTITIONERS
 
 FORMS = ("records", "lines", "table")
-PARTITIONERS = ("murmur2", "crc32")
 
 
 class RecordForm(NamedTuple):
@@ -41,7 +39,3 @@ def check_partitioner(partitioner: str) -> None:
     __tracebackhide__ = True
     if partitioner not in PARTITIONERS:
         raise ValueError(f'partitioner must be "murmur2" or "crc32", not {partitioner!r}')
-
-
-def partition_of_key(partitioner: str, key: bytes, partitions: int) -> int:
-    return crc32(key) % partitions if partitioner == "crc32" else partition_for_key(key, partitions)

@@ -15,9 +15,10 @@ from pykbroker.testing.data import contents
 from pykbroker.testing.data.broker_lookup import DEFAULT_TIMEOUT_S, Node, NotYet
 from pykbroker.testing.data.contents import Data, Headers, StoredRecord, existing_names
 from pykbroker.testing.data.ended_transactions import EndedTransactions
-from pykbroker.testing.data.record_form import RecordForm, partition_of_key
+from pykbroker.testing.data.record_form import RecordForm
 from pykbroker.testing.data.topic_methods import TopicMethods
 from pykbroker.testing.mistakes import warn
+from pykbroker.tools.client.partitioner import partition_for_key
 from wire.errors import ErrorCode
 
 if TYPE_CHECKING:
@@ -106,7 +107,7 @@ class RecordMethods(TopicMethods):
         if key is None or count == 1:
             return 0
         if partitioner is not None:
-            return partition_of_key(partitioner, key, count)
+            return partition_for_key(key, count, partitioner)
         warn(
             f"produce() writes a key to partition 0 of the {count} in {topic}, where the application's records with that"
             ' key may not be; give partition=, partitioner="crc32" for confluent-kafka, or partitioner="murmur2"'

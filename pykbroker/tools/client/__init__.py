@@ -12,6 +12,7 @@ offset_*         parsing of options such as `--from`, and offset resets
 record_reader    reads stored batches byte for byte; `record_writer` writes them, with `batch_builder`
 read_ends        how far a command must read to deliver everything
 retention*       which records a topic's retention, or a change of it, would delete
+key_placement    which partitioner has placed a topic's keys; `partitioner` has their hashes
 partial_import   how far an interrupted import got
 librdkafka       shared code of `record_sender`, `record_receiver` and `share_receiver`, which use that library
 errors           errors that state the cause and the fix

@@ -1,18 +1,32 @@
-"""The default partitioner of Kafka's Java producer. Kafka counterpart: BuiltInPartitioner."""
+"""The default partitioners of the clients. Kafka counterpart: BuiltInPartitioner.
+
+murmur2 is that of Java's producer, kafka-python and aiokafka. crc32 is that of librdkafka, and so of confluent-kafka.
+"""
 
 from __future__ import annotations
 
+from zlib import crc32
+
 from pykbroker.base.machine.clock import SystemClock
+
+MURMUR2 = "murmur2"
+CRC32 = "crc32"
+PARTITIONERS = (MURMUR2, CRC32)
+LIBRDKAFKA_PARTITIONERS = {MURMUR2: "murmur2_random", CRC32: "consistent_random"}
+"""The value of librdkafka's setting `partitioner` for each of them."""
 
 SEED = 0x9747B28C
 MULTIPLIER = 0x5BD1E995
 MASK = 0xFFFF_FFFF
 
 
-def partition_for_key(key: bytes | None, partitions: int) -> int:
+def partition_for_key(key: bytes | None, partitions: int, partitioner: str = MURMUR2) -> int:
     """Return the partition for a key, or a random one without a key."""
-    hashed = int.from_bytes(SystemClock().random_bytes(4), "big") if key is None else murmur2(key)
-    return (hashed & 0x7FFF_FFFF) % partitions
+    if key is None:
+        return int.from_bytes(SystemClock().random_bytes(4), "big") % partitions
+    if partitioner == CRC32:
+        return crc32(key) % partitions
+    return (murmur2(key) & 0x7FFF_FFFF) % partitions
 
 
 def murmur2(data: bytes) -> int:

@@ -32,9 +32,10 @@ from pykbroker.tools.client.librdkafka import (
     librdkafka_settings,
     upgrade_hint,
 )
+from pykbroker.tools.client.partitioner import LIBRDKAFKA_PARTITIONERS, MURMUR2
 
 DEFAULT_SETTINGS = {
-    "partitioner": "murmur2_random",  # Partition keys as Java's producer does.
+    "partitioner": LIBRDKAFKA_PARTITIONERS[MURMUR2],
     "queue.buffering.max.kbytes": 64 * 1024,
     # Brokers enforce the real limit. A record only has to fit in the buffer.
     "message.max.bytes": 60 * 1024 * 1024,

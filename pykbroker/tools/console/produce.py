@@ -13,7 +13,8 @@ from typing import TYPE_CHECKING, Any
 from pykbroker.base.machine.clock import SystemClock
 from pykbroker.base.web.web_server import HttpError
 from pykbroker.tools.client.cluster import Cluster
-from pykbroker.tools.client.partitioner import partition_for_key
+from pykbroker.tools.client.key_placement import infer_placement
+from pykbroker.tools.client.partitioner import CRC32, partition_for_key
 from pykbroker.tools.client.record_writer import RecordWriter
 from pykbroker.tools.client.topic_lookup import require_topics, select_partitions
 from pykbroker.tools.console.opened_record import read_record, record_document, schema_versions
@@ -57,7 +58,9 @@ def plan_record(cluster: Cluster, params: Params) -> Change:
     headers = params.headers("headers", original.record.headers)
     key = build_part(params, "key", original, headers)
     value = build_part(params, "value", original, headers)
-    partition, reason = choose_partition(topic, params.optional_number("partition"), key, original)
+    partition, reason = choose_partition(
+        cluster, topic, params.optional_number("partition"), key, value, original
+    )
     built = DecodedRecord(name, partition, Record(0, 0, key, value, headers), params.schemas)
 
     def apply(cluster: Cluster) -> None:
@@ -110,16 +113,30 @@ def schema_headers(headers: Sequence[Header], part: str) -> list[bytes | None]:
 
 
 def choose_partition(
-    topic: MetadataResponseTopic, requested: int | None, key: bytes | None, original: DecodedRecord
+    cluster: Cluster,
+    topic: MetadataResponseTopic,
+    requested: int | None,
+    key: bytes | None,
+    value: bytes | None,
+    original: DecodedRecord,
 ) -> tuple[int, str]:
-    """Return the partition, and the reason for it: "requested", "original", "key" or "random"."""
+    """Return the partition, and the reason for it: "requested", "original", "key", "key-crc32" or "random"."""
     if requested is not None:
         select_partitions(topic, [requested])
         return requested, "requested"
     # The original's producer may have another partitioner, and records with one key must stay together.
     if original.topic == topic.name and original.record.key == key:
         return original.partition, "original"
-    return partition_for_key(key, len(topic.partitions)), "random" if key is None else "key"
+    if key is None:
+        return partition_for_key(None, len(topic.partitions)), "random"
+
+    placement = infer_placement(cluster, topic.name or "")
+    if value is None and placement.misfit is not None:
+        raise HttpError(
+            400, f"a tombstone could miss its key, because {placement.misfit}; enter the key's partition"
+        )
+    reason = "key-crc32" if placement.partitioner == CRC32 else "key"
+    return partition_for_key(key, len(topic.partitions), placement.partitioner), reason
 
 
 def schema_warnings(built: DecodedRecord, original: DecodedRecord) -> Iterator[str]:

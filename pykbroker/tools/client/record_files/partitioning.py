@@ -6,7 +6,6 @@ from collections.abc import Callable, Iterable, Iterator
 
 from pykbroker.base.text.words import pluralize
 from pykbroker.tools.client.errors import CommandError
-from pykbroker.tools.client.partitioner import partition_for_key
 from pykbroker.tools.client.record_chunks import RecordChunk, to_chunks
 from wire.records.record import Record
 
@@ -23,9 +22,9 @@ def assign_partitions(
     partitions: int,
     by_key: bool,
     topic: str,
-    choose: Callable[[bytes, int], int] = partition_for_key,
+    choose: Callable[[bytes, bytes | None, int], int],
 ) -> Iterator[AssignedChunk]:
-    """Assign each chunk to a partition. `choose` gets a key and the number of partitions.
+    """Assign each chunk to a partition. `choose` gets a key, its value and the number of partitions.
 
     Raises:
         MissingPartition: The topic lacks a partition that a chunk names.
@@ -46,8 +45,11 @@ def assign_partitions(
             by_partition: dict[int | None, list[Record]] = {}
             for record in chunk.decode():
                 # Records without a key are distributed round-robin, so that a resumed import places them alike.
-                keyless_count += record.key is None
-                number = keyless_count % partitions if record.key is None else choose(record.key, partitions)
+                if record.key is None:
+                    keyless_count += 1
+                    number = keyless_count % partitions
+                else:
+                    number = choose(record.key, record.value, partitions)
                 by_partition.setdefault(number, []).append(record)
             append_time_partitions = by_partition.keys() if chunk.is_append_time else ()
             for each in to_chunks(by_partition, append_time_partitions):

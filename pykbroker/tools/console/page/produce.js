@@ -12,6 +12,7 @@ const PARTITION_REASONS = {
   requested: "",
   original: ", like the original",
   key: ", which its key selects",
+  "key-crc32": ", which its key selects with librdkafka's partitioner, like the other keys of this topic",
   random: ", which was chosen at random",
 };
 
