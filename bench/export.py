@@ -6,7 +6,7 @@ python bench/export.py --records 200000 --rounds 1 consume jsonl
 
 All clients use one `pykbroker serve` of this checkout, with its defaults. Each cell has the medians of the rounds: the
 elapsed seconds, and in parentheses the client's CPU seconds. The last column divides this checkout's by kcat's.
-Every run must deliver all records.
+Every run must deliver all records. For `where`, which matches 1 %, kcat is piped into jq, and for `copy` into another kcat.
 """
 
 from __future__ import annotations
@@ -15,6 +15,7 @@ import argparse
 import json
 import os
 import resource
+import shlex
 import shutil
 import statistics
 import subprocess
@@ -27,7 +28,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 FORMATS = ("jsonl", "parquet", "segments")
-WORKLOADS = ("produce", "consume", *FORMATS, "backup")
+WORKLOADS = ("produce", "consume", "where", "copy", *FORMATS, "backup")
 PARTITIONS = 6
 VALUE_BYTES = 100
 OURS = [sys.executable, "-m", "pykbroker"]
@@ -79,7 +80,8 @@ class Workloads:
         self._copies = 0
         with self._lines.open("w") as file:
             for number in range(count):
-                start = f'{{"id": {number}, "city": "Lisbon", "note": "{os.urandom(50).hex()}'
+                city = "Lisbon" if number % 100 else "Oporto"
+                start = f'{{"id": {number}, "city": "{city}", "note": "{os.urandom(50).hex()}'
                 file.write(start[: VALUE_BYTES - 2] + '"}\n')
         self._admin("topic", "create", "orders", "--partitions", str(PARTITIONS))
         timed(self._command(OURS, "produce", "orders"), self._lines)
@@ -90,6 +92,12 @@ class Workloads:
             return {"produce": self._produce(program)}
         if workload == "consume":
             return {"consume --stop-at-end": self._consume(program)}
+        if workload in ("where", "copy") and program not in (OURS, KCAT):
+            return {}
+        if workload == "where":
+            return {"consume --where": self._select(program)}
+        if workload == "copy":
+            return {"copy": self._copy(program)}
         if workload == "backup":
             return self._back_up_and_restore() if program == OURS else {}
         return {} if program == KCAT else self._export_and_import(workload, program)
@@ -111,6 +119,26 @@ class Workloads:
         target.unlink()
         return timing
 
+    def _select(self, program: list[str]) -> Timing:
+        target = self._folder / "selected"
+        if program == KCAT:
+            command = self._kcat_pipe("jq", "-c", 'select(.city == "Oporto")')
+        else:
+            command = self._command(program, "consume", "orders", "--stop-at-end", "--where", "city=Oporto")
+        timing = timed(command, target=target)
+        assert len(target.read_bytes().splitlines()) == len(range(0, self._count, 100))
+        return timing
+
+    def _copy(self, program: list[str]) -> Timing:
+        with self._new_topic(is_transactional=program == OURS) as topic:
+            if program == KCAT:
+                return timed(self._kcat_pipe(*KCAT, "-P", "-b", self._address, "-t", topic))
+            return timed(self._command(program, "copy", "orders", "--to", topic, "--execute"))
+
+    def _kcat_pipe(self, *receiver: str) -> list[str]:
+        sender = [*KCAT, "-C", "-e", "-q", "-b", self._address, "-t", "orders"]
+        return ["sh", "-c", f"{shlex.join(sender)} | {shlex.join(receiver)}"]
+
     def _export_and_import(self, file_format: str, program: list[str]) -> dict[str, Timing]:
         with tempfile.TemporaryDirectory(dir=self._folder) as folder, self._new_topic() as topic:
             path = f"{folder}/exported"
@@ -127,15 +155,19 @@ class Workloads:
         return {"backup": saved, "restore": restored}
 
     @contextmanager
-    def _new_topic(self, creates: bool = True) -> Iterator[str]:
+    def _new_topic(self, creates: bool = True, is_transactional: bool = False) -> Iterator[str]:
         """Yield the name of an empty or a missing topic, and check afterwards that it has all records."""
         self._copies += 1
         topic = f"copy-{self._copies}"
         if creates:
             self._admin("topic", "create", topic, "--partitions", str(PARTITIONS))
         yield topic
-        (described,) = json.loads(self._admin("topic", "describe", topic, "--output", "json"))
-        assert sum(each["end_offset"] for each in described["partitions"]) == self._count
+        if is_transactional:  # The markers have offsets too.
+            count = self._admin("consume", topic, "--stop-at-end", "--committed").count(b"\n")
+        else:
+            (described,) = json.loads(self._admin("topic", "describe", topic, "--output", "json"))
+            count = sum(each["end_offset"] for each in described["partitions"])
+        assert count == self._count
         self._admin("topic", "delete", topic, "--yes")
 
     def _admin(self, *words: str) -> bytes:

@@ -41,6 +41,7 @@ COMMANDS = [
     "consume orders --stop-at-end",
     "export orders --to -",
     "import orders.jsonl --topic orders --append",
+    "copy orders --to orders --execute",
     "backup saved",
     "restore saved --topic orders --as restored",
     "kafka-topics --describe",
