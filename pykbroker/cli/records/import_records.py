@@ -15,9 +15,11 @@ from pykbroker.cli.common.command_tree import command
 from pykbroker.cli.common.options import argument, flag, option
 from pykbroker.cli.common.progress import Progress
 from pykbroker.cli.common.tables import print_rows
+from pykbroker.cli.records.append_run import RESUME_HINT, AppendRun
 from pykbroker.cli.records.partitioner_option import PARTITIONER
 from pykbroker.cli.records.produce import CODECS
 from pykbroker.errors import StartError
+from pykbroker.tools.client.append_journal import JournalFile
 from pykbroker.tools.client.errors import CommandError, print_notice
 from pykbroker.tools.client.key_placement import KeyPlacer, Placement, UnknownPartitioner
 from pykbroker.tools.client.partial_import import read_tails, require_prefix, skip_imported
@@ -44,6 +46,7 @@ DUPLICATE_WARNING = "importing again could duplicate them"
     "pykbroker import orders.parquet --topic copy --dry-run",
     "pykbroker import customers.csv --topic customers --table --key-column id",
     "pykbroker import backup/ --topic orders --resume",
+    "pykbroker import letters.jsonl --topic orders --append --resume",
     "pykbroker import - --topic orders < orders.jsonl",
 )
 @rare_collections()
@@ -72,10 +75,6 @@ def import_records(
     FILE is JSON Lines, CSV, Parquet or a Kafka log segment. DIR contains segments, or the parts that Spark writes. `-`
     reads JSON Lines or CSV from standard input.
     """
-    if append and resume:
-        raise CommandError(
-            "--append writes the whole file, and --resume only the missing records; use only one", exit_code=2
-        )
     is_pipe = source == "-" or is_stream(source)
     if resume and is_pipe:
         raise CommandError(
@@ -91,22 +90,32 @@ def import_records(
     )
     state = ImportState(options)
     writer = RecordWriter(cluster, topic, CODECS.index(compression))
-    tails = {} if append else read_tails(cluster, topic)
+    placer = KeyPlacer(cluster, topic, None if partitioner is None else Placement(partitioner))
+    journal = None if is_pipe else JournalFile(cluster, topic, source)
+    appending = None
+    if journal is not None and (append or (resume and journal.exists())):
+        appending = AppendRun(cluster, topic, source, journal)
+
+    if appending is not None and resume:
+        tails = appending.resume(placer)
+    elif append:
+        tails = {}
+    else:
+        tails = read_tails(cluster, topic)
+        # The topic had no keys when the import began, and a resumed import has to place them as that run did.
+        placer.chosen = placer.chosen or Placement()
     if tails and not resume and not dry_run:
         if not is_pipe:
             next(read_source(source, topic, state), None)  # Report an unreadable file first.
         count = pluralize(sum(each.end for each in tails.values()), "record")
-        hint = "--resume writes only the missing records of this file, and --append writes all of them"
+        hint = "--append writes all records of this file, and --resume finishes an interrupted import of it"
         raise CommandError(f"topic {topic} already has {count}, and {DUPLICATE_WARNING}; {hint}")
 
-    given_placement = None if partitioner is None else Placement(partitioner)
-    if not append:
-        # The topic had no keys when the import began, and a resumed import has to place them as that run did.
-        given_placement = given_placement or Placement()
-    placer = KeyPlacer(cluster, topic, given_placement)
     retention = None if allow_expired else RetentionCheck.for_topic(cluster, topic)
 
-    def read_chunks(is_first_pass: bool, allows_outlines: bool = False) -> Iterator[AssignedChunk]:
+    def read_chunks(
+        is_first_pass: bool, allows_outlines: bool = False, placer: KeyPlacer = placer
+    ) -> Iterator[AssignedChunk]:
         state.allows_outlines = allows_outlines
         chunks = assign_partitions(
             read_source(source, topic, state), writer.partitions, by_key, topic, placer.choose_partition
@@ -120,18 +129,22 @@ def import_records(
         print_rows([{"partition": number, "records": counts[number]} for number in sorted(counts)], "table")
         print_notice("Nothing was written.")
         return
+    if appending is not None and not resume:
+        appending.refuse_repetition(lambda earlier: read_chunks(is_first_pass=False, placer=earlier))
     if not is_pipe:
         needs_records = by_key or (retention is not None and retention.limits_size)
         check_file(read_chunks(is_first_pass=True, allows_outlines=not needs_records))
     if resume:
         require_prefix(read_chunks(is_first_pass=False), tails, f"topic {topic}", source)
     imported = {number: each.end for number, each in tails.items()}
-    write_chunks(
-        writer,
-        skip_imported(read_chunks(is_first_pass=is_pipe), imported),
-        topic,
-        None if append else imported,
-    )
+    chunks = skip_imported(read_chunks(is_first_pass=is_pipe), imported)
+    if appending is not None:
+        with appending.writing(writer, placer, imported) as resume_hint:
+            write_chunks(writer, chunks, topic, OffsetTracker(None, resume_hint))
+    else:
+        if journal is not None:
+            journal.delete()  # That of an earlier --append would mislead --resume.
+        write_chunks(writer, chunks, topic, OffsetTracker(None if append else imported))
 
 
 def check_retention(
@@ -170,10 +183,12 @@ class OffsetTracker:
 
     Args:
         imported: The number of the file's records in each partition, or None when appending.
+        append_hint: What `resume_hint` returns when appending.
     """
 
-    def __init__(self, imported: Mapping[int, int] | None) -> None:
+    def __init__(self, imported: Mapping[int, int] | None, append_hint: str = "") -> None:
         self._imported = imported
+        self._append_hint = append_hint
         self._queued = Counter[int]()
         self._stored = Counter[int]()
         self._file_shifts: dict[int, int] = {}
@@ -199,11 +214,11 @@ class OffsetTracker:
 
     def resume_hint(self) -> str:
         if self._imported is None:
-            return ""
+            return self._append_hint
         # If another producer has written too, the offsets no longer show how far the import got.
         if any(shifts != {self._imported.get(number, 0)} for number, shifts in self._stored_shifts.items()):
             return "; --resume will not work, because the topic has other records too"
-        return "; run the same command with --resume to write the rest"
+        return RESUME_HINT
 
 
 def flush_before_error(chunks: Iterable[AssignedChunk], writer: RecordWriter) -> Iterator[AssignedChunk]:
@@ -216,12 +231,11 @@ def flush_before_error(chunks: Iterable[AssignedChunk], writer: RecordWriter) ->
 
 
 def write_chunks(
-    writer: RecordWriter, chunks: Iterable[AssignedChunk], topic: str, imported: Mapping[int, int] | None
+    writer: RecordWriter, chunks: Iterable[AssignedChunk], topic: str, offsets: OffsetTracker
 ) -> None:
-    """Write the chunks, and report what differs from the file. `imported` is as for OffsetTracker."""
+    """Write the chunks, and report what differs from the file."""
     aborted = 0
     had_append_time = False
-    offsets = OffsetTracker(imported)
     writer.on_stored = offsets.on_stored
     try:
         with Progress() as progress:

@@ -13,7 +13,7 @@ record_reader    reads stored batches byte for byte; `record_writer` writes them
 read_ends        how far a command must read to deliver everything
 retention*       which records a topic's retention, or a change of it, would delete
 key_placement    which partitioner has placed a topic's keys; `partitioner` has their hashes
-partial_import   how far an interrupted import got
+partial_import   how far an interrupted import got; `append_journal` finds that out in a topic with other records
 librdkafka       shared code of `record_sender`, `record_receiver` and `share_receiver`, which use that library
 errors           errors that state the cause and the fix
 

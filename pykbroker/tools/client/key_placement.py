@@ -18,7 +18,6 @@ partitions, 20 keys fit a hash by chance once in a million.
 from __future__ import annotations
 
 from collections.abc import Collection
-from functools import cached_property
 from typing import NamedTuple
 
 from pykbroker.tools.client.cluster import Cluster
@@ -58,8 +57,11 @@ class KeyPlacer:
     """Places the keys that a command writes to one topic. It reads the topic when it first needs the partitioner.
 
     Args:
-        given: The user's choice, or that of an interrupted run, which replaces the inference.
+        given: The user's choice, which replaces the inference.
         advice: What the user can do if a tombstone is refused.
+
+    Attributes:
+        chosen: The placement, or None if it has not been needed yet.
     """
 
     def __init__(
@@ -71,7 +73,19 @@ class KeyPlacer:
         self._advice = advice
         self._has_reported_unverified = False
 
-    @cached_property
+    def resume(self, earlier: Placement | None) -> None:
+        """Continue with the choice of an earlier run, if it has made one. The topic's keys may have changed since."""
+        if earlier is None:
+            return
+        if self.chosen is None:
+            self.chosen = earlier
+        elif self.chosen.partitioner != earlier.partitioner:
+            raise CommandError(
+                f"an earlier run has placed keys with {earlier.partitioner}, so {self.chosen.partitioner} would split their"
+                f" records; give --partitioner {earlier.partitioner}"
+            )
+
+    @property
     def placement(self) -> Placement:
         if self.chosen is None:
             try:

@@ -3,6 +3,8 @@
 An interrupted import can be resumed, because the end offsets show how far it got: in a topic that was empty, the file's
 records for a partition have the offsets 0, 1, 2 and so on. `--resume` first checks this against the last records of
 each partition. It compares many, because a single record could match by chance.
+
+With `--append`, append_journal.py finds the import's records among the others, and numbers them in the same way.
 """
 
 from __future__ import annotations
@@ -30,6 +32,7 @@ class PartitionTail(NamedTuple):
 
     end: int
     hashes: Mapping[int, int]
+    ends_with_marker: bool = False
 
 
 def content_hash(record: Record) -> int:
@@ -50,7 +53,10 @@ def read_tails(cluster: Cluster, topic: str) -> dict[int, PartitionTail]:
     while reader.unfinished_partitions():
         for each in reader.poll():
             hashes[each.partition][each.record.offset] = content_hash(each.record)
-    return {number: PartitionTail(end, hashes[number]) for number, end in ends.items()}
+    return {
+        number: PartitionTail(end, hashes[number], end - 1 not in hashes[number])
+        for number, end in ends.items()
+    }
 
 
 def require_prefix(
@@ -66,7 +72,7 @@ def require_prefix(
             continue
         before = passed[number]
         passed[number] += chunk.count
-        end, hashes = remaining[number]
+        end, hashes, ends_with_marker = remaining[number]
         if passed[number] < end - COMPARED_RECORDS:
             continue  # No need to decode it.
         records = chunk.decode()
@@ -74,7 +80,7 @@ def require_prefix(
         differs = any(content_hash(records[offset - before]) != hashes[offset] for offset in overlap)
         if passed[number] >= end:
             del remaining[number]
-            differs |= end - 1 not in hashes  # The last offset is a transaction marker.
+            differs |= ends_with_marker
         if differs:
             mismatch = f"the last records of partition {number} differ"
             raise CommandError(

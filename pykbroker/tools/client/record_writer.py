@@ -160,6 +160,20 @@ class RecordWriter:
         """Whether batches have been sent that are not acknowledged, and so are missing from `written`."""
         return any(batch.attempts for queue in self._queues.values() for batch in queue.batches)
 
+    def request_id(self) -> Producer | None:
+        """Return the producer of all batches, or None if this user gets none."""
+        if not self._has_requested_producer:
+            self._producer = request_producer(self._cluster)
+            self._has_requested_producer = True
+        return self._producer
+
+    def continue_as(self, producer: Producer, counts: Mapping[int, int]) -> None:
+        """Before the first write: continue an earlier writer, which has written this many records to each partition."""
+        self._producer = producer
+        self._has_requested_producer = True
+        for partition, count in counts.items():
+            self._queue(partition).sequence = advance_sequence(0, count)
+
     def write_chunk(self, partition: int, chunk: RecordChunk) -> None:
         """Queue a chunk, as its stored batch unless that is small or too large."""
         queue = self._queue(partition)
@@ -212,9 +226,8 @@ class RecordWriter:
                 return
 
     def _start_round(self, partitions: Sequence[TopicPartition]) -> None:
-        if partitions and not self._has_requested_producer:
-            self._producer = request_producer(self._cluster)
-            self._has_requested_producer = True
+        if partitions:
+            self.request_id()
 
         by_leader: dict[int, dict[TopicPartition, list[bytes]]] = defaultdict(dict)
         for tp in partitions:

@@ -330,7 +330,6 @@ def test_bad_files_and_options_are_reported(
         "import empty": "it contains no segments",
         "import missing.jsonl": "missing.jsonl: No such file or directory",
         "import - --resume": "--resume reads the file twice",
-        "import x --resume --append": "use only one",
     }
     for words, said in bad_commands.items():
         done = run(*words.split(), "--topic", "orders")
