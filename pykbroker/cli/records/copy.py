@@ -15,8 +15,10 @@ from pykbroker.cli.common.decoded_records import registry_client, schema_registr
 from pykbroker.cli.common.options import flag, option
 from pykbroker.cli.common.progress import Progress
 from pykbroker.cli.common.tables import print_line
+from pykbroker.cli.records.partitioner_option import PARTITIONER
 from pykbroker.cli.records.selection_options import TOPICS, UNTIL, WHERE
 from pykbroker.tools.client.errors import CommandError, print_notice
+from pykbroker.tools.client.key_placement import KeyPlacer, Placement
 from pykbroker.tools.client.topic_lookup import await_leaders, select_partitions
 from pykbroker.tools.client.topic_patterns import find_topics
 from pykbroker.tools.copying.copy_run import CopyRun
@@ -62,6 +64,7 @@ def copy(
     set_headers: tuple[str, ...] = option(
         "--set-header NAME=VALUE", "Add or replace a header; may be repeated."
     ),
+    partitioner: str | None = PARTITIONER,
     skipped: tuple[str, ...] = option(
         "--skip PARTITION:OFFSET",
         "Leave out a record, such as orders-0:17, or orders-0:17-20; may be repeated.",
@@ -81,20 +84,29 @@ def copy(
     """
     if to_origin == (target is not None):
         raise CommandError("give either --to TOPIC or --to-origin", exit_code=2)
+    if to_origin and partitioner is not None:
+        raise CommandError(
+            "--to-origin keeps the original partitions, so it takes no --partitioner", exit_code=2
+        )
     if job_name == "":
         raise CommandError("--job: the name is empty", exit_code=2)
     headers = [(name, os.fsencode(value)) for name, value in parse_pairs("--set-header", set_headers)]
     selection = Selection(conditions, registry_client(registry))
     skips = Skips(skipped)
+    given_placement = None if partitioner is None else Placement(partitioner)
+    placer = None if target is None else KeyPlacer(cluster, target, given_placement)
 
+    # The job stores its partitioner instead. A user who adds --partitioner for a refused tombstone must not begin again.
     unordered = [sorted(set(each)) for each in (arguments, conditions, map(str, partitions), dropped_headers)]
     selection_hash = hash_selection([*unordered, target, set_headers])
-    job = Job(cluster, job_name or selection_hash, selection_hash, start, until)
+    job = Job(cluster, job_name or selection_hash, selection_hash, start, until, placer)
     topics = await_leaders(
         cluster, [select_partitions(each, partitions) for each in find_topics(cluster, arguments)]
     )
     require_other_target(topics, target)
-    steps = SourceSteps(cluster, selection, Router(cluster, Route(target, dropped_headers, headers)), skips)
+    steps = SourceSteps(
+        cluster, selection, Router(cluster, Route(target, placer, dropped_headers, headers)), skips
+    )
     expiry = None if target is None or allow_expired else ExpiryCheck(cluster, target)
     if execute:
         run_job(cluster, job, topics, steps, expiry, rate)

@@ -7,6 +7,7 @@ The metadata of each offset is a JSON object:
     from         the job's first `--from`, or null. A later run may omit it.
     until        the round's `--until`, or null
     end          the round's end offset in this partition
+    placement    the partitioner and its caveats (key_placement.py), or null until a key has needed it. It may be absent.
 """
 
 from __future__ import annotations
@@ -25,6 +26,7 @@ from pykbroker.tools.client.config_requests import BROKER, describe_configs
 from pykbroker.tools.client.errors import CommandError
 from pykbroker.tools.client.group_offsets import fetch_offsets, stable_offsets
 from pykbroker.tools.client.group_requests import COPY_GROUP_PREFIX, CommittedOffset
+from pykbroker.tools.client.key_placement import KeyPlacer, Placement
 from pykbroker.tools.client.offset_target import Target, resolve_target
 from pykbroker.tools.client.read_ends import ReadableEnds, readable_ends
 from pykbroker.tools.client.read_ranges import Range, resolve_ranges
@@ -62,7 +64,13 @@ class Job:
     """One job, with the options of this run. `start` and `until` are the texts of `--from` and `--until`."""
 
     def __init__(
-        self, cluster: Cluster, name: str, selection: str, start: str | None, until: str | None
+        self,
+        cluster: Cluster,
+        name: str,
+        selection: str,
+        start: str | None,
+        until: str | None,
+        placer: KeyPlacer | None,
     ) -> None:
         self.name = name
         self.group = COPY_GROUP_PREFIX + name
@@ -70,6 +78,7 @@ class Job:
         self._selection = selection
         self._start = start
         self._until = until
+        self._placer = placer
         self._first_start = start
 
     def stored_offset(self, position: int, end: int) -> CommittedOffset:
@@ -79,6 +88,7 @@ class Job:
             "from": self._first_start,
             "until": self._until,
             "end": end,
+            "placement": self._placer and self._placer.chosen,
         }
         return CommittedOffset(position, metadata=json.dumps(fields, separators=(",", ":")))
 
@@ -113,6 +123,8 @@ class Job:
                 raise self._changed_error(
                     f"another --until ({fields['until'] or 'none'}), and has not finished"
                 )
+            if self._placer is not None and fields.get("placement"):
+                self._placer.resume(Placement(*fields["placement"]))
             self._first_start = fields["from"]
             stored[tp] = Range(commit.offset, fields["end"])
         return stored

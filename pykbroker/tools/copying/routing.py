@@ -10,7 +10,7 @@ from pykbroker.base.machine.clock import SystemClock
 from pykbroker.tools.client import TopicPartition
 from pykbroker.tools.client.cluster import Cluster
 from pykbroker.tools.client.errors import NotFound
-from pykbroker.tools.client.partitioner import partition_for_key
+from pykbroker.tools.client.key_placement import KeyPlacer, UnknownPartitioner
 from pykbroker.tools.copying.origins import find_origin
 from pykbroker.tools.copying.share_originals import ShareOriginals, is_share_dead_letter
 from pykbroker.tools.copying.targets import TargetTopic
@@ -23,11 +23,13 @@ class Route(NamedTuple):
 
     Attributes:
         target: The topic of `--to`, or None for `--to-origin`.
+        placer: Places the keys in that topic, if it has another number of partitions than the source.
         dropped_headers: The names or patterns of the headers to remove.
         set_headers: The headers that replace any of the same name.
     """
 
     target: str | None
+    placer: KeyPlacer | None
     dropped_headers: Sequence[str] = ()
     set_headers: Sequence[tuple[str, bytes]] = ()
 
@@ -68,7 +70,7 @@ class Router:
             target = self._target
             if record.value is None and is_share_dead_letter(record.headers):
                 record = self._with_original(record)
-            partition = _choose_partition(record, source, target)
+            partition = _choose_partition(record, source, target, self._route.placer)
 
         if self._dropped_headers or self._replaced_headers:
             kept = [header for header in record.headers if not self._is_dropped(header[0])]
@@ -114,7 +116,12 @@ class Router:
         return is_matched or name in self._replaced_headers
 
 
-def _choose_partition(record: Record, source: Source, target: TargetTopic) -> int:
-    if target.partition_count == source.partition_count or record.key is None:
+def _choose_partition(record: Record, source: Source, target: TargetTopic, placer: KeyPlacer | None) -> int:
+    if placer is None or target.partition_count == source.partition_count or record.key is None:
         return source.partition % target.partition_count
-    return partition_for_key(record.key, target.partition_count)
+    try:
+        return placer.choose_partition(record.key, record.value, target.partition_count)
+    except UnknownPartitioner as error:
+        if placer.chosen is None:  # The target cannot be read, which is not the fault of this record.
+            raise
+        raise ValueError(str(error)) from None

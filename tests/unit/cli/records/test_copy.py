@@ -8,6 +8,7 @@ from types import SimpleNamespace
 import pytest
 
 from pykbroker.tools.client.cluster import Cluster
+from pykbroker.tools.client.partitioner import partition_for_key
 from pykbroker.tools.client.read_ends import readable_ends, require_stable
 from pykbroker.tools.client.record_reader import RecordReader
 from pykbroker.tools.client.record_writer import RecordWriter
@@ -321,3 +322,43 @@ def test_origin_is_found_in_each_framework(headers, expected):
 def test_unclear_origin_is_not_guessed(headers):
     with pytest.raises(ValueError, match="header"):
         find_origin(headers)
+
+
+def fill_by_key(broker, topic, partitioner, keys=range(20), value="old"):
+    for number in keys:
+        broker.produce(topic, value, key=f"k{number}", partitioner=partitioner)
+
+
+def copies_fit(broker, partitioner):
+    copies = [each for each in broker.records("target") if each.value != b"old"]
+    assert copies
+    return all(each.partition == partition_for_key(each.key, 3, partitioner) for each in copies)
+
+
+def test_job_keeps_the_partitioner_that_it_has_inferred(run, broker):
+    broker.create_topic("target", partitions=3)
+    fill_by_key(broker, "target", "crc32")
+    fill_by_key(broker, "source", "crc32", range(10), "new")
+    assert "librdkafka's partitioner" in run(*PLAIN, "--execute").err
+
+    fill_by_key(broker, "target", "murmur2")
+    fill_by_key(broker, "source", "crc32", range(10), None)
+    assert (
+        "an earlier run has placed keys with crc32"
+        in run(*PLAIN, "--execute", "--partitioner", "murmur2").err
+    )
+    assert "has copied 10 records" in run(*PLAIN, "--execute").out
+    assert copies_fit(broker, "crc32")
+
+
+def test_partitioner_for_a_refused_tombstone_continues_the_same_job(run, broker):
+    broker.create_topic("target", partitions=3)
+    fill_by_key(broker, "target", "crc32", range(9))
+    broker.produce("source", "new", None, key="k1")
+    unnamed = "copy", "source", "--to", "target", "--execute"
+    for _ in range(2):
+        done = run(*unnamed)
+        assert (done.code, "offset 1 cannot be copied: a tombstone could miss" in done.err) == (1, True)
+    assert "has copied 1 record" in run(*unnamed, "--partitioner", "murmur2").out
+    assert [each.value for each in broker.records("target") if each.value != b"old"] == [b"new", None]
+    assert run(*REPLAY, "--partitioner", "crc32").code == 2
