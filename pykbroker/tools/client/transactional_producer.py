@@ -39,7 +39,7 @@ from wire.messages.txn_offset_commit import (
 if TYPE_CHECKING:
     from wire.typed import TypedRequest
 
-# After a kill, `read_committed` consumers of the partitions wait for this long. A longer outage ends the producer.
+# After a kill, `read_committed` consumers of the partitions wait for this long.
 TRANSACTION_TIMEOUT_MS = 30_000
 INIT_VERSIONS = 3, 4
 LEGACY_VERSIONS = 0, 3

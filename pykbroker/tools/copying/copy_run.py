@@ -26,6 +26,8 @@ if TYPE_CHECKING:
 GATHER_MS = 1000
 GATHER_BYTES = 16 * 1024 * 1024
 TRANSACTIONS_PER_SECOND = 4  # with a rate
+MAX_FAILURES_IN_A_ROW = 3
+TAKEOVER_S = 2.0  # A new run stores its ID within this time. Otherwise that run is the one to stop.
 
 
 class RejectedCopy(Exception):
@@ -70,35 +72,56 @@ class CopyRun:
         self._next_write_ms = 0.0
         self._remaining: dict[TopicPartition, Range] = {}
         self._offset_count = 0
+        self._uncommitted: Counter[str] = (
+            Counter()
+        )  # the copies of the last transaction, until its outcome is known
+        self._failures_in_a_row = 0
         if rate is not None:
             steps.max_records = max(rate // TRANSACTIONS_PER_SECOND, 1)
 
     def run(self, topics: Sequence[MetadataResponseTopic]) -> None:
         """Finish a round. Raise CommandError at an obstacle, after the records before it are committed."""
         self._job.load()  # A command with other options must not fence a running copy.
-        try:
-            while True:
-                try:
-                    self._run_round(topics)
-                    return
-                except RejectedCopy as rejected:
-                    # The next attempt stops before that record. It may have passed other partitions' records by then.
-                    self._steps.rejected[rejected.source, rejected.offset] = rejected.reason
-        except CommandError as error:
-            if error.code not in FENCING_ERRORS:
-                raise
-            raise CommandError(
-                f"another run of job {self._job.name} has taken over, or a transaction has timed out ({error.code.name});"
-                " the same command continues the job"
-            ) from None
-
-    def _run_round(self, topics: Sequence[MetadataResponseTopic]) -> None:
         producer = TransactionalProducer(self._cluster, self._job.group)
-        ranges, kind = self._job.plan_round(topics, owns_job=True)
+        ranges, self.kind = self._job.plan_round(topics, owns_job=True)
         self._remaining = dict(ranges)
-        if not self._steps.rejected:
-            self.kind = kind
-            self._offset_count = _count_offsets(ranges)
+        self._offset_count = _count_offsets(ranges)
+        while True:
+            try:
+                self._copy_remaining(producer)
+                return
+            except RejectedCopy as rejected:
+                # The next attempt stops before that record.
+                self._steps.rejected[rejected.source, rejected.offset] = rejected.reason
+            except CommandError as error:
+                if error.code not in FENCING_ERRORS:
+                    raise
+                self._require_ownership(error)
+            producer = TransactionalProducer(self._cluster, self._job.group)
+            self._reload_position()
+
+    def _require_ownership(self, fencing: CommandError) -> None:
+        """Raise CommandError unless this run may take the ID back.
+
+        A coordinator also fences a producer after a timeout, and if a failover has lost the response to InitProducerId.
+        """
+        system.time.sleep(TAKEOVER_S)
+        self._job.load()
+        if not self._job.is_latest_run:
+            raise CommandError(f"another run of job {self._job.name} has taken over") from None
+        self._failures_in_a_row += 1
+        if self._failures_in_a_row >= MAX_FAILURES_IN_A_ROW:
+            raise CommandError(f"{fencing}; its transactions keep timing out, and --rate makes them smaller")
+
+    def _reload_position(self) -> None:
+        """Continue at the stored position, which shows whether the last transaction was committed."""
+        stored = self._job.load(owns_job=True)
+        if any(stored.get(tp, old) != old for tp, old in self._remaining.items()):
+            self.copied += self._uncommitted
+        self._remaining = {tp: stored.get(tp, old) for tp, old in self._remaining.items()}
+
+    def _copy_remaining(self, producer: TransactionalProducer) -> None:
+        ranges = dict(self._remaining)
         self._commit(producer, [Step(tp, begin) for tp, (begin, _) in ranges.items()])
         require_stable(self._cluster, {tp: end for tp, (begin, end) in ranges.items() if begin < end})
 
@@ -135,6 +158,7 @@ class CopyRun:
             for (topic, _), chunk in step.pieces:
                 counts[topic] += chunk.count
         self._wait_for_rate(counts.total())
+        self._uncommitted = counts
 
         reached = {step.source: self._remaining[step.source]._replace(begin=step.position) for step in steps}
         with producer.transaction({target for step in steps for target, _ in step.pieces}) as transaction:
@@ -145,6 +169,9 @@ class CopyRun:
             )
         self._remaining |= reached
         self.copied += counts
+        self._uncommitted = Counter()
+        if counts:
+            self._failures_in_a_row = 0
         self._on_progress(1 - _count_offsets(self._remaining) / max(self._offset_count, 1))
 
     def _wait_for_rate(self, record_count: int) -> None:

@@ -7,6 +7,7 @@ The metadata of each offset is a JSON object:
     from         the job's first `--from`, or null. A later run may omit it.
     until        the round's `--until`, or null
     end          the round's end offset in this partition
+    run          a random ID of the run that has stored it
     placement    the partitioner and its caveats (key_placement.py), or null until a key has needed it. It may be absent.
 """
 
@@ -37,6 +38,7 @@ if TYPE_CHECKING:
 
 VERSION = 1
 HASH_DIGITS = 12
+RUN_ID_BYTES = 6
 DEFAULT_OFFSETS_RETENTION_MINUTES = 7 * 24 * 60
 OTHER_JOB = "give another --job to start again, which may copy records a second time"
 
@@ -80,6 +82,9 @@ class Job:
         self._until = until
         self._placer = placer
         self._first_start = start
+        self._run_id = SystemClock().random_bytes(RUN_ID_BYTES).hex()
+        self.is_latest_run = False
+        """Whether this run has stored the position that `load` has last returned."""
 
     def stored_offset(self, position: int, end: int) -> CommittedOffset:
         fields = {
@@ -88,6 +93,7 @@ class Job:
             "from": self._first_start,
             "until": self._until,
             "end": end,
+            "run": self._run_id,
             "placement": self._placer and self._placer.chosen,
         }
         return CommittedOffset(position, metadata=json.dumps(fields, separators=(",", ":")))
@@ -103,6 +109,7 @@ class Job:
         else:
             committed = fetch_offsets(cluster, {self.group: cluster.coordinator(self.group)})[self.group]
         stored = {}
+        run_ids = set()
         for tp, commit in committed.items():
             try:
                 fields = json.loads(commit.metadata)
@@ -127,6 +134,8 @@ class Job:
                 self._placer.resume(Placement(*fields["placement"]))
             self._first_start = fields["from"]
             stored[tp] = Range(commit.offset, fields["end"])
+            run_ids.add(fields.get("run"))
+        self.is_latest_run = self._run_id in run_ids
         return stored
 
     def _changed_error(self, what: str) -> CommandError:

@@ -61,6 +61,11 @@ def numbers(broker, topic="orders"):
     return [[int(record.value) for record in partition] for partition in committed(broker, topic)]
 
 
+@pytest.fixture(autouse=True)
+def no_pause_after_fencing(monkeypatch):
+    monkeypatch.setattr(copy_run, "TAKEOVER_S", 0)
+
+
 @pytest.fixture
 def orders(broker):
     broker.create_topic("orders", partitions=2)
@@ -136,6 +141,31 @@ def test_interrupted_run_is_finished_with_its_own_end(run, broker, orders, monke
     assert run(*REPLAY, "--until", "1", "--execute").code == 1
     assert run(*REPLAY, "--execute").code == 0
     assert numbers(broker) == [[0, 2], [1, 3]]
+
+
+@pytest.mark.parametrize("is_committed", [False, True])
+def test_run_that_its_coordinator_has_fenced_continues_the_same_round(
+    run, broker, orders, monkeypatch, is_committed
+):
+    def fence():
+        add_letters(broker, [2])
+        if is_committed:  # A new coordinator does not recognize the retry of the request for the next epoch.
+            broker.faults.on("InitProducerId", times=1).fail("PRODUCER_FENCED")
+        else:
+            with Cluster.bootstrap(broker.bootstrap_servers, None) as cluster:
+                TransactionalProducer(cluster, "pykbroker-copy-fix")
+
+    add_letters(broker, [0, 1])
+    before_offsets_are_committed(monkeypatch, 2, fence)
+    assert "has copied 2 records" in run(*REPLAY, "--execute").out
+    assert numbers(broker) == [[0], [1]]
+
+
+def test_run_gives_up_if_none_of_its_transactions_can_commit(run, broker, orders):
+    add_letters(broker, [0])
+    fault = broker.faults.on("Produce").fail("INVALID_PRODUCER_EPOCH")
+    assert "its transactions keep timing out" in run(*REPLAY, "--execute").err
+    assert fault.hits == copy_run.MAX_FAILURES_IN_A_ROW
 
 
 def test_second_run_fences_the_first(run, broker, orders, monkeypatch, one_record_each):
