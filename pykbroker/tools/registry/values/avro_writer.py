@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import enum
+import re
 import struct
 from binascii import a2b_base64
 from functools import lru_cache
@@ -27,6 +28,7 @@ from pykbroker.tools.registry.values.avro_shapes import (
     INTEGER_BITS,
     decimal_type,
     format_decimal,
+    format_time,
     is_base64,
     is_binary_uuid,
     parse_decimal,
@@ -45,6 +47,7 @@ MIN_DEFAULT_COST = 16  # bytes; an empty default takes time too
 MAX_FAILED_BRANCHES = 200_000
 CONTAINERS: dict[str, type[Any]] = {"record": dict, "map": dict, "array": list}
 NON_FINITE = ("nan", "inf", "-inf", "NaN", "Infinity", "-Infinity")
+UUID_TEXT = re.compile(rb"[0-9a-fA-F]{8}(-[0-9a-fA-F]{4}){3}-[0-9a-fA-F]{12}")
 
 
 class JsonForm(enum.Enum):
@@ -89,6 +92,8 @@ class AvroWriter:
 
     def __init__(self, form: JsonForm = JsonForm.READABLE) -> None:
         self._form = form
+        # Deserializers reject an invalid UUID or time. Confluent's console producer writes them nevertheless.
+        self._checks_logical_types = form is not JsonForm.AVRO_JSON
         self._expanded_bytes = 0
         self._failed_branches = 0
         self._was_rounded = False
@@ -244,6 +249,9 @@ class AvroWriter:
         if kind.kind not in ("string", "bytes", "fixed"):
             raise ValueError
         data = self._bytes(kind, value)
+        is_uuid = kind.kind == "string" and kind.properties.get("logicalType") == "uuid"
+        if is_uuid and self._checks_logical_types and not UUID_TEXT.fullmatch(data):
+            raise ValueError("write a UUID such as 123e4567-e89b-12d3-a456-426614174000")
         if not isinstance(kind, Fixed):
             return encode_varint(len(data)) + data
         if len(data) != kind.size:
@@ -251,12 +259,16 @@ class AvroWriter:
         return data
 
     def _integer(self, kind: AvroType, value: Json) -> int:
-        if isinstance(value, str) and (unit := time_type(kind)) is not None:
+        unit = time_type(kind)
+        if isinstance(value, str) and unit is not None:
             value = parse_time(unit, value)
         if type(value) is not int:
             raise ValueError
         if (value if value >= 0 else ~value).bit_length() >= INTEGER_BITS[kind.kind]:
             raise ValueError("it is out of range")
+        if unit is not None and self._checks_logical_types and isinstance(format_time(unit, value), int):
+            valid = "a time of day" if unit.name == "time" else "in the years 1 to 9999"
+            raise ValueError(f"it is not {valid}; check its unit, or write it as {unit.example}")
         return value
 
     def _float(self, kind: AvroType, value: Json) -> float:

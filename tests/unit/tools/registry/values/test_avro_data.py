@@ -65,6 +65,26 @@ def test_value_converts_in_both_directions(schema: Any, value: Any, data: bytes)
     assert AvroWriter().encode(kind(schema), value) == data
 
 
+@pytest.mark.parametrize(
+    ("schema", "valid", "invalid"),
+    [
+        (logical("string", "uuid"), "123E4567-e89b-12d3-a456-426614174000", "42"),
+        (logical("int", "date"), 2_932_896, 2_932_897),
+        (logical("int", "date"), -719_162, -719_163),
+        (logical("int", "time-millis"), 86_399_999, 86_400_000),
+        (logical("long", "time-micros"), 0, -1),
+        (logical("long", "timestamp-millis"), 253_402_300_799_999, 253_402_300_800_000),
+        (logical("long", "timestamp-micros"), "0001-01-01T00:00:00Z", "0001-01-01T00:00:00+01:00"),
+        (logical("long", "local-timestamp-millis"), 1_766_217_600_000, 1_766_217_600_000_000),
+    ],
+)
+def test_logical_type_accepts_only_what_a_deserializer_reads(schema: Any, valid: Any, invalid: Any) -> None:
+    data = AvroWriter().encode(kind(schema), valid)
+    assert fastavro.schemaless_reader(io.BytesIO(data), schema) is not None
+    with pytest.raises(ValueError, match="does not fit the type"):
+        AvroWriter().encode(kind(["null", schema]), invalid)
+
+
 def test_missing_fields_get_their_defaults() -> None:
     schema = {
         "type": "record",
