@@ -9,7 +9,7 @@ import click
 from pykbroker.cli.common.command_tree import command_group
 
 COMMANDS = {
-    "admin": ("acl", "config", "console", "group", "lag", "topic", "transactions", "user"),
+    "admin": ("acl", "apply", "config", "console", "group", "lag", "topic", "transactions", "user"),
     "backups": ("backup", "remove-from-backup", "restore"),
     "cluster": ("cluster",),
     "conformance_suite": ("conformance",),

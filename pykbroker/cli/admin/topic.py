@@ -28,10 +28,12 @@ from pykbroker.tools.client.topic_lookup import (
 )
 from pykbroker.tools.client.topic_requests import (
     DELETION_WARNINGS,
+    GROWTH_WARNING,
     add_partitions,
     create_topic,
     delete_topics,
 )
+from wire.errors import ErrorCode
 
 SETTINGS = option("--set NAME=VALUE", "Set a topic setting; may be repeated.")
 
@@ -145,6 +147,7 @@ def create(
         minimum=1,
     ),
     sets: tuple[str, ...] = SETTINGS,
+    if_not_exists: bool = flag("Leave an existing topic as it is, instead of failing."),
     dry_run: bool = DRY_RUN,
     cluster: Cluster = CLUSTER,
 ) -> None:
@@ -152,6 +155,9 @@ def create(
     settings = parse_pairs("--set", sets)
     for name in names:
         row = create_topic(cluster, name, partitions, replicas, settings, dry_run=dry_run)
+        if if_not_exists and row.error_code == ErrorCode.TOPIC_ALREADY_EXISTS:
+            print_line(f"Topic {name} already exists.")
+            continue
         require_success(row, f"topic {name}", "CREATE")
         print_line(f"Topic {name} can be created." if dry_run else f"Created topic {name}.")
 
@@ -185,9 +191,8 @@ def alter(
                 f"{name} has {current}, and that number can only increase; create a new topic for fewer"
             )
         if not dry_run:
-            warning = "Partitions cannot be removed again, and keys will map to different partitions."
             confirm(
-                f"This grows {name} from {len(metadata.partitions)} to {partitions} partitions. {warning} Continue?",
+                f"This grows {name} from {len(metadata.partitions)} to {partitions} partitions. {GROWTH_WARNING} Continue?",
                 yes,
             )
         row = add_partitions(cluster, name, partitions, dry_run=dry_run)

@@ -44,6 +44,7 @@ DELETION_WARNINGS = {
     "__share_group_state": "All share groups lose their progress.",
     "_schemas": "A schema registry that uses this topic loses all schemas, so their records become unreadable.",
 }
+GROWTH_WARNING = "Partitions cannot be removed again, and keys will map to different partitions."
 
 BROKER_DEFAULT = -1
 REQUEST_TIMEOUT_MS = 20_000  # shorter than the connection's response timeout

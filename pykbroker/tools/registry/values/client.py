@@ -189,6 +189,23 @@ class RegistryClient:
             return None
         return str(config.get("compatibilityLevel") or "") or None
 
+    def mode(self, subject: str) -> str | None:
+        """Return the mode that applies to a subject, such as READONLY, or None if the registry does not report it."""
+        try:
+            response = self._request(f"/mode/{quote(subject, safe='')}?defaultToGlobal=true")
+        except SchemaUnavailable:
+            return None
+        return str(response.get("mode") or "") or None
+
+    def incompatibilities(self, subject: str, document: Document) -> list[str]:
+        """Return the registry's reasons for rejecting a `schema_document` as the next version of a subject."""
+        response = self._request(f"/compatibility{subject_path(subject)}/versions?verbose=true", document)
+        if response.get("is_compatible") is True:
+            return []
+        messages = response.get("messages")
+        reasons = [shorten(str(each), 300) for each in messages] if isinstance(messages, list) else []
+        return reasons or ["the registry gives no reason"]
+
     def has_subject(self, subject: str) -> bool:
         try:
             self.latest(subject)

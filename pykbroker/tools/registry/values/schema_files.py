@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from functools import cached_property
 from pathlib import Path
@@ -43,6 +43,10 @@ JSON_DATA_KEYWORDS = ("const", "default", "enum", "examples")
 JSON_MAP_KEYWORDS = ("properties", "patternProperties", "definitions", "$defs", "dependentSchemas")
 
 
+Register = Callable[[str, Path, Document], int]
+"""Gets the subject, the path and the document of a dependency, and returns its version."""
+
+
 class Dependency(NamedTuple):
     """`name` is what the referring schema calls the file."""
 
@@ -54,14 +58,22 @@ class Dependency(NamedTuple):
 class SchemaFiles:
     """The main schema file and its dependencies, which are searched in its directory and then in `search_path`.
 
-    Methods raise ValueError, or StartError if a file cannot be read. `option` names the main file in those messages.
+    Methods raise ValueError, or StartError if a file cannot be read. `option` names the main file in those messages,
+    and `missing_hint` ends the one about a missing dependency.
     """
 
-    def __init__(self, path: str, option: str, search_path: Sequence[str] = ()) -> None:
-        self._main = Path(os.path.abspath(path))
+    def __init__(
+        self,
+        path: str,
+        option: str,
+        search_path: Sequence[str] = (),
+        missing_hint: str = "add --schema-path DIR",
+    ) -> None:
+        self._missing_hint = missing_hint
+        self.main = Path(os.path.abspath(path))
         self._option = option
-        self._directories = [self._main.parent, *(Path(os.path.abspath(each)) for each in search_path)]
-        schema_type = SCHEMA_TYPES.get(self._main.suffix.lower())
+        self._directories = [self.main.parent, *(Path(os.path.abspath(each)) for each in search_path)]
+        schema_type = SCHEMA_TYPES.get(self.main.suffix.lower())
         if schema_type is None:
             raise ValueError(f"the file name must end in one of {', '.join(SCHEMA_TYPES)}")
         self._type = schema_type
@@ -70,9 +82,18 @@ class SchemaFiles:
 
     def register_dependencies(self, source: RegistryClient) -> Document:
         """Register all dependencies, and return the `schema_document` of the main file."""
-        return self._document(source, [self._main])
 
-    def _document(self, source: RegistryClient, chain: list[Path]) -> Document:
+        def register(subject: str, _path: Path, document: Document) -> int:
+            source.register(subject, document)
+            return source.version_of(subject, document)
+
+        return self.document(register)
+
+    def document(self, register: Register) -> Document:
+        """Return the `schema_document` of the main file. `register` gets each dependency after that one's own."""
+        return self._document(register, [self.main])
+
+    def _document(self, register: Register, chain: list[Path]) -> Document:
         """`chain` leads from the main file to the one whose document is returned."""
         path = chain[-1]
         text = read_text(str(path), self._option)
@@ -82,10 +103,9 @@ class SchemaFiles:
                 names = " -> ".join(each.name for each in (*chain, file))
                 raise ValueError(f"a registry cannot store circular or endless references: {names}")
             if file not in self._versions:
-                document = self._document(source, [*chain, file])
+                document = self._document(register, [*chain, file])
                 try:
-                    source.register(subject, document)
-                    self._versions[file] = source.version_of(subject, document)
+                    self._versions[file] = register(subject, file, document)
                 except ValueError as error:
                     raise ValueError(f"{file.name}: {error}") from None
             references.append({"name": name, "subject": subject, "version": self._versions[file]})
@@ -113,14 +133,14 @@ class SchemaFiles:
     def _not_found(self, path: Path, what: str) -> ValueError:
         directories = ", ".join(map(str, self._directories))
         return ValueError(
-            f"{path.name} refers to {what}, which is not in {directories}; add --schema-path DIR"
+            f"{path.name} refers to {what}, which is not in {directories}; {self._missing_hint}"
         )
 
     def _protobuf_dependencies(self, path: Path, text: str) -> Iterator[Dependency]:
         for name in filter(None, PROTO_TOKEN.findall(text)):
             if not name.startswith(BUILT_IN_IMPORTS):
                 # Import paths usually start at the root of a project, which is a parent of the main file's directory.
-                roots = [*self._directories, *self._main.parents] if "/" in name else self._directories
+                roots = [*self._directories, *self.main.parents] if "/" in name else self._directories
                 file = first_file([root / name for root in (*roots, path.parent)])
                 if file is None:
                     raise self._not_found(path, name)

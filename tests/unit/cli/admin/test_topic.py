@@ -161,3 +161,10 @@ def test_deleted_topics_are_reported_when_others_fail(
     done = run("topic", "delete", "clients", "orders", "--yes")
     assert (done.code, done.out) == (1, "Deleted topic orders.\n")
     assert "topic clients: " in done.err
+
+
+def test_create_if_not_exists_leaves_a_topic_and_creates_the_others(run, broker):
+    broker.create_topic("orders")
+    done = run("topic", "create", "orders", "invoices", "--partitions", "2", "--if-not-exists")
+    assert done[:2] == (0, "Topic orders already exists.\nCreated topic invoices.\n")
+    assert {name: topic.partitions for name, topic in broker.topics.items()} == {"invoices": 2, "orders": 1}

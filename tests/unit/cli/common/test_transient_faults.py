@@ -26,6 +26,7 @@ COMMANDS = [
     "topic create invoices --partitions 2 --set retention.ms=-1",
     "topic alter orders --partitions 3 --yes",
     "topic delete orders --yes",
+    "apply kafka --yes",
     "config describe topic orders",
     "config set topic orders max.message.bytes=100000",
     "config set user alice producer_byte_rate=1000",
@@ -89,6 +90,8 @@ def prepare(run: Run, broker: Broker, words: str) -> None:
     Path("delete.json").write_text(
         json.dumps({"partitions": [{"topic": "orders", "partition": 0, "offset": 1}]})
     )
+    Path("kafka").mkdir(exist_ok=True)
+    Path("kafka/topics.toml").write_text('[orders]\npartitions = 3\n"retention.ms" = -1\n[invoices]\n')
     shutil.rmtree("saved", ignore_errors=True)
     if words.startswith("restore"):
         assert run("backup", "saved").code == 0
