@@ -55,12 +55,12 @@ class Router:
         self._dropped_headers = [*route.dropped_headers]
         self._replaced_headers = {name for name, _ in route.set_headers}
 
-    def unchanged_target(self, source: Source) -> TopicPartition | None:
+    def unchanged_target(self, source: Source) -> TargetTopic | None:
         """Return where a partition's batches can go without being decoded, or None if their records need a look."""
         target = self._target
         if target is None or target.needs_keys or self._dropped_headers or self._replaced_headers:
             return None
-        return (target.name, source.partition) if target.partition_count == source.partition_count else None
+        return target if target.partition_count == source.partition_count else None
 
     def route(self, record: Record, source: Source) -> tuple[TopicPartition, Record]:
         """Return the target and the copy, which keeps the record's offset. Raise ValueError if it cannot be copied."""

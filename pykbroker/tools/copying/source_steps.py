@@ -109,11 +109,16 @@ class SourceSteps:
             self.selection.conditions or self.max_records or self.rejected or tp in self._skips.ranges
         )
         target = None if needs_records else self._router.unchanged_target(source)
-        chunks = None if target is None else whole_batches(fetched, end)
+        chunks = None if target is None else whole_batches(fetched, end, target.max_batch_bytes)
         if target is not None and chunks:
             self.selection.count_unfiltered(sum(chunk.count for chunk in chunks))
             position = chunks[-1].offset + chunks[-1].count
-            yield Step(tp, position, [Piece(target, chunk) for chunk in chunks], source.codec)
+            yield Step(
+                tp,
+                position,
+                [Piece((target.name, source.partition), chunk) for chunk in chunks],
+                source.codec,
+            )
             return
 
         for run in reader.visible_runs(fetched):

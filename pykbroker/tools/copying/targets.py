@@ -37,14 +37,14 @@ class TargetTopic:
                 raise
             settings = {}
         self.needs_keys = "compact" in parse_list(settings.get("cleanup.policy", ""))
-        self._max_bytes = int(settings.get("max.message.bytes", UNKNOWN_BYTES))
+        self.max_batch_bytes = int(settings.get("max.message.bytes", UNKNOWN_BYTES))
 
     def check(self, record: Record, codec: Codec) -> None:
         """Raise ValueError with the reason why the topic would reject a record."""
         if record.key is None and self.needs_keys:
             raise ValueError(f"it has no key, and topic {self.name} is compacted")
-        may_be_too_large = HEADER_SIZE + estimated_size(record) > self._max_bytes
-        if may_be_too_large and (size := len(build_batch([record], codec=codec))) > self._max_bytes:
+        may_be_too_large = HEADER_SIZE + estimated_size(record) > self.max_batch_bytes
+        if may_be_too_large and (size := len(build_batch([record], codec=codec))) > self.max_batch_bytes:
             raise ValueError(
-                f"it needs {size:,} bytes, and topic {self.name} has max.message.bytes={self._max_bytes}"
+                f"it needs {size:,} bytes, and topic {self.name} has max.message.bytes={self.max_batch_bytes}"
             )

@@ -37,19 +37,22 @@ def first_codec(data: bytes) -> Codec:
         return Codec.NONE
 
 
-def whole_batches(fetched: FetchedBatches, end: int) -> list[RecordChunk] | None:
-    """Return the visible batches as a producer could send them, or None if they have to be decoded."""
+def whole_batches(fetched: FetchedBatches, end: int, max_bytes: int) -> list[RecordChunk] | None:
+    """Return the visible batches as a producer could send them, or None if they have to be decoded.
+
+    That includes a batch above `max_bytes`, which may have a record that is too large for the target.
+    """
     try:
-        return _convert(fetched, end)
+        return _convert(fetched, end, max_bytes)
     except WireError:  # Decoding the batches reports it.
         return None
 
 
-def _convert(fetched: FetchedBatches, end: int) -> list[RecordChunk] | None:
+def _convert(fetched: FetchedBatches, end: int, max_bytes: int) -> list[RecordChunk] | None:
     data = memoryview(fetched.data)
     chunks: list[RecordChunk] = []
     for position, size, header, is_visible in stored_batches_in(fetched.data, fetched.aborted):
-        if header is None:
+        if header is None or size > max_bytes:
             return None
         if header.base_offset >= end:
             break

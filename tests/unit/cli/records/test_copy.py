@@ -1,8 +1,10 @@
 """`pykbroker copy`: what it copies and where to, and that it copies each record once."""
 
+import json
 import struct
 from collections import Counter
 from contextlib import suppress
+from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
@@ -240,6 +242,8 @@ def test_rejected_record_is_named(run, broker, monkeypatch, settings, bad, knows
 
     assert "source-0 at offset 3 cannot be copied" in run(*PLAIN, "--execute").err
     assert numbers(broker, "target") == [[0, 1, 2]]
+    aborted_count = len(run("consume", "target", "--stop-at-end").out.split()) - 3
+    assert aborted_count == (0 if knows_settings else 3)
     assert run(*PLAIN, "--skip", "source-0:3", "--execute").code == 0
     assert numbers(broker, "target") == [[0, 1, 2, 3, 4, 5]]
 
@@ -313,6 +317,27 @@ def test_dead_letter_of_a_share_group_gets_its_original(run, broker, target):
     assert run("copy", "dlt", *target, "--execute").code == 0
     copy = committed(broker, "retry" if "retry" in target else "orders")[0][-1]
     assert (copy.key, copy.value, copy.headers[0]) == (b"k", b"1", ("trace", b"t"))
+
+
+def test_dead_letters_that_the_frameworks_have_written_return_as_they_were(run, broker):
+    """Spring Kafka 4.2.0, and Connect and Streams 4.4.0 wrote these. Stack traces are shortened, and times changed."""
+    origins = "spring", "retrying", "connect", "streams"
+    for topic in origins:
+        broker.create_topic(topic, partitions=2)
+    for line in Path(__file__).with_name("framework_dead_letters.jsonl").read_text().splitlines():
+        letter = json.loads(line)
+        broker.create_topic(letter["topic"], partitions=2, config=KEEPS_ALL)
+        assert run("import", "-", "--topic", letter["topic"], stdin=line.encode()).code == 0
+
+    assert run("copy", "*-dl?", "--to-origin", "--from", "beginning", "--execute").code == 0
+    for topic in origins:
+        in_first, (copy,) = committed(broker, topic)
+        assert (in_first, copy.key, copy.value, list(copy.headers)) == (
+            [],
+            b"k",
+            b"not json",
+            [("trace", b"t1")],
+        )
 
 
 def test_rate_spaces_the_transactions(run, broker, orders, monkeypatch):
