@@ -100,8 +100,7 @@ class BackupFolder:
 
     def commit(self, manifest: Manifest) -> None:
         for path in self._unsynced_files:
-            with closing(self._files.open(path)) as file:
-                file.fsync()
+            self._sync_file(path)
         for path in self._unsynced_directories:
             self._files.sync_directory(path)
         self._unsynced_files.clear()
@@ -146,9 +145,10 @@ class BackupFolder:
     def replace_segment(self, path: str, copy_path: str) -> None:
         """Replace a damaged or missing file with a copy that this run has written."""
         self._make_directory(os.path.dirname(path))
-        self._files.rename(copy_path, path)
+        # A power cut could otherwise leave an empty copy in place of the damaged file's intact records.
+        self._sync_file(copy_path)
         self._unsynced_files.remove(copy_path)
-        self._unsynced_files.add(path)
+        self._files.rename(copy_path, path)
         self._unsynced_directories.add(os.path.dirname(path))
 
     def has_segment(self, path: str, segment: Segment) -> bool:
@@ -173,6 +173,10 @@ class BackupFolder:
         if remaining:
             return f"its last {remaining:,} bytes are missing"
         return None if checksum == segment.checksum else "its checksum is wrong"
+
+    def _sync_file(self, path: str) -> None:
+        with closing(self._files.open(path)) as file:
+            file.fsync()
 
     def _make_directory(self, path: str) -> None:
         path = os.path.abspath(path)

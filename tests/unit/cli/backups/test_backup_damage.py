@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import os
+
 import pytest
 
+from pykbroker.base.machine.files import DiskFile, DiskFiles
 from pykbroker.tools.backups import topic_copy, verification
 from pykbroker.tools.backups.folder import BackupFolder
 from tests.support.cli.backups import bounds, module_target, run_later, set_offset, site, unread, values
@@ -114,3 +117,29 @@ def test_missing_segment_is_skipped_on_request(site, monkeypatch):
     site.segments()[1].unlink()
     assert "offsets 1 to 1 are left out" in site.restore("--skip-damaged").err
     assert (values(site.new), bounds(site.new)) == (["a"], [(0, 2)])
+
+
+def test_copy_is_on_the_disk_before_it_replaces_a_damaged_segment(site, monkeypatch):
+    """After a power cut, an unsynced copy could be empty, and the damaged file's intact records would be gone."""
+    site.old.produce("orders", "a")
+    site.backup()
+    (segment,) = site.segments()
+    flip(segment, -2)
+    synced_inodes = set()
+    replacements = []
+    fsync = DiskFile.fsync
+    rename = DiskFiles.rename
+
+    def record_fsync(file):
+        synced_inodes.add(os.fstat(file._fd).st_ino)
+        fsync(file)
+
+    def record_rename(files, old, new):
+        if new == str(segment):
+            replacements.append(os.stat(old).st_ino in synced_inodes)
+        rename(files, old, new)
+
+    monkeypatch.setattr(DiskFile, "fsync", record_fsync)
+    monkeypatch.setattr(DiskFiles, "rename", record_rename)
+    assert "and was copied again" in site.backup().err
+    assert replacements == [True]
