@@ -190,5 +190,7 @@ class LogRepair:
         finally:
             move.future_log.refresh_quarantine()
         if move.keeps_old_segments:
-            return ". The copy is another replica's compacted log, so the old segments are kept as .cut files"
+            return (
+                ". The copy has the gaps of another replica's log, so the old segments are kept as .cut files"
+            )
         return ""
