@@ -15,9 +15,10 @@ from pykbroker.tools.client.record_files.atomic_files import reporting_file_erro
 def remove_from_backup(
     directory: str = argument("DIR"), topics: tuple[str, ...] = argument("TOPIC..."), yes: bool = YES
 ) -> None:
-    """Delete topics from a backup, with all their generations and their groups' offsets.
+    """Delete topics from a backup.
 
-    This needs no cluster. If the cluster still has such a topic, the next backup copies it afresh.
+    This deletes all their generations and their groups' offsets, and needs no cluster. If the cluster still has such a
+    topic, the next backup copies it afresh.
     """
     folder = BackupFolder(directory)
     with reporting_file_errors(directory):
