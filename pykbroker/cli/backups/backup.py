@@ -13,7 +13,6 @@ from pykbroker.tools.backups.backup_run import BackupOptions, BackupRun
 from pykbroker.tools.backups.folder import BackupFolder
 from pykbroker.tools.backups.source import PARTS, SCHEMAS
 from pykbroker.tools.client.errors import CommandError, print_notice
-from pykbroker.tools.client.read_ends import TRANSACTION_WAIT_MS
 from pykbroker.tools.client.record_files.atomic_files import reporting_file_errors
 from pykbroker.tools.registry.records import TOPIC as SCHEMAS_TOPIC
 
@@ -34,11 +33,8 @@ def backup(
         "--exclude-topic PATTERN", "Leave out these topics, where * matches any text; may be repeated."
     ),
     without: tuple[str, ...] = option("", "Leave out this part; may be repeated.", choices=PARTS),
-    transaction_wait: int = option(
-        "SECONDS",
-        "How long to wait for open transactions.",
-        shown_default=TRANSACTION_WAIT_MS // 1000,
-        minimum=0,
+    transaction_wait: int | None = option(
+        "SECONDS", "How long to wait for open transactions. [until their own timeout]", minimum=0
     ),
     cluster: Cluster = CLUSTER,
 ) -> None:
@@ -50,7 +46,8 @@ def backup(
     """
     if SCHEMAS in without:
         excluded_topics += (SCHEMAS_TOPIC,)
-    options = BackupOptions(excluded_topics, without, transaction_wait * 1000, parse_keep(keep))
+    transaction_wait_ms = None if transaction_wait is None else transaction_wait * 1000
+    options = BackupOptions(excluded_topics, without, transaction_wait_ms, parse_keep(keep))
     folder = BackupFolder(directory)
     with (
         reporting_file_errors(directory),

@@ -76,11 +76,16 @@ DEFAULT_DELETE_RETENTION_MS = 86_400_000
 
 @dataclass(frozen=True)
 class BackupOptions:
-    """The options of the command. `keep_since_ms` is the time that --keep means, or None."""
+    """The options of the command.
+
+    Attributes:
+        transaction_wait_ms: None waits until the transactions' own timeouts.
+        keep_since_ms: The time that --keep means, or None.
+    """
 
     excluded_topics: Collection[str]
     without: Collection[str]
-    transaction_wait_ms: int
+    transaction_wait_ms: int | None
     keep_since_ms: int | None
 
 

@@ -40,7 +40,7 @@ class Bounds:
     uncertain: set[TopicPartition] = field(default_factory=set)
     stable: dict[TopicPartition, int] = field(default_factory=dict)
 
-    def read(self, cluster: Cluster, names: Collection[str], transaction_wait_ms: int) -> None:
+    def read(self, cluster: Cluster, names: Collection[str], transaction_wait_ms: int | None) -> None:
         """Add or replace the offsets of these topics."""
         topics = [topic for topic in all_topics(cluster) if topic.name in names]
         ends = readable_ends(cluster, topics, skip_errors=True)

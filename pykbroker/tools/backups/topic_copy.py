@@ -16,13 +16,12 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 
-from pykbroker.base.machine.clock import SystemClock
 from pykbroker.base.text.words import parse_list
 from pykbroker.tools.backups.folder import BackupFolder
 from pykbroker.tools.backups.manifest import Generation, LastBatch, SavedPartition, Segment
 from pykbroker.tools.backups.repartition_topics import StreamsProgress
 from pykbroker.tools.client.cluster import Cluster
-from pykbroker.tools.client.errors import BrokerUnavailable, CommandError
+from pykbroker.tools.client.errors import CommandError
 from pykbroker.tools.client.read_ends import last_stable_offsets
 from pykbroker.tools.client.record_files.segment_files import without_records_before
 from pykbroker.tools.client.record_reader import FetchedBatches, RecordReader, RecordsDeleted
@@ -41,7 +40,6 @@ from wire.records.visible import stored_batches_in
 
 SEGMENT_BYTES = 64 * 1024 * 1024
 MIN_SEGMENT_BYTES = 1024 * 1024  # A smaller one is not worth closing so that --keep can delete it sooner.
-STALL_MS = 60_000  # The copy fails if no partition advances for this long.
 MAX_PASSES = 10
 
 
@@ -97,14 +95,13 @@ class TopicCopy:
         self._streams = streams
         self._segment_bytes = SEGMENT_BYTES
         self._is_new = not generation.partitions
-        self._clock = SystemClock()
 
     def run(self, starts: Mapping[int, int], ends: Mapping[int, int], report: Callable[[int], None]) -> None:
         """Copy each partition up to its end, and call `report` with `record_count` meanwhile.
 
         Raises:
             HistoryBroken: The topic no longer continues what the generation has.
-            BrokerUnavailable: A leader does not respond, or a partition has returned nothing for STALL_MS.
+            CommandError: A partition cannot be read until the deadline of `RecordReader`.
         """
         partitions = self._generation.partitions
         partitions += [SavedPartition(0, 0) for _ in range(len(partitions), len(starts))]
@@ -176,18 +173,12 @@ class TopicCopy:
         partitions = self._generation.partitions
         positions = {number: first_offset_to_read(partitions[number]) for number in ends}
         reader = RecordReader(self._cluster, self._generation.topic, positions, ends, committed_only=True)
-        stalls_at_ms = self._clock.monotonic_ms() + STALL_MS
 
-        while unfinished := reader.unfinished_partitions():
-            if self._clock.monotonic_ms() > stalls_at_ms:
-                raise BrokerUnavailable(
-                    f"partition {unfinished[0]} has returned no records for {STALL_MS // 1000} s"
-                )
+        while reader.unfinished_partitions():
             for fetched in reader.fetch():
                 number = fetched.partition
                 if reader.positions[number] > fetched.fetch_offset:
                     self._append(fetched, min(reader.positions[number], ends[number]))
-                    stalls_at_ms = self._clock.monotonic_ms() + STALL_MS
             report(self.record_count)
 
     def _append(self, fetched: FetchedBatches, end_offset: int) -> None:

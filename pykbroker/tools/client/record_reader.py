@@ -174,7 +174,8 @@ class RecordReader:
         """Give up if the leaders keep accepting the fetches, but return nothing before the ends."""
         unfinished = self.unfinished_partitions()
         now_ms = self._clock.monotonic_ms()
-        if self._ends is None or not unfinished or any(each.data for each in fetched):
+        has_advanced = any(self.positions[each.partition] > each.fetch_offset for each in fetched)
+        if self._ends is None or not unfinished or has_advanced:
             self._stalled_since_ms = None
         elif self._stalled_since_ms is None:
             self._stalled_since_ms = now_ms

@@ -12,10 +12,11 @@ import pytest
 from pykbroker.testing import Broker
 from pykbroker.tools.backups import backup_run, topic_copy
 from pykbroker.tools.backups.folder import BackupFolder
-from pykbroker.tools.client import share_group_requests
+from pykbroker.tools.client import read_ends, record_reader, share_group_requests
 from pykbroker.tools.client.cluster import Cluster
 from pykbroker.tools.client.config_requests import TOPIC, alter_configs
 from pykbroker.tools.client.record_reader import RecordReader
+from pykbroker.tools.client.transaction_requests import get_transaction
 from tests.support.cli.backups import (
     Site,
     begin,
@@ -81,6 +82,38 @@ def test_open_transaction_is_named_and_its_records_are_restored_once(site):
     site.backup()
     site.restore()
     assert values(site.new) == ["first", "open", "hidden"]
+
+
+@pytest.mark.slower
+def test_backup_waits_for_the_timeout_of_a_transaction(site, monkeypatch):
+    monkeypatch.setattr(read_ends, "SILENT_WAIT_MS", 0)
+    site.old.create_topic("orders")
+    producer = transactional_producer(site.old, "slow")
+    begin(producer, "open")
+    with Cluster.bootstrap(site.old.bootstrap_servers, None) as cluster:
+        timeout_ms = get_transaction(cluster, "slow").transaction_timeout_ms
+    before_first_call(monkeypatch, read_ends, "print_notice", lambda: producer.commit_transaction(DEADLINE_S))
+    done = site.backup()
+    assert f"Waiting up to {timeout_ms // 1000 + 30} s for an open transaction in orders-0." in done.err
+    assert "with 1 new record " in done.err
+
+
+@pytest.mark.parametrize("records", [b"", bytes(5)], ids=["nothing", "part of a batch"])
+def test_topic_whose_fetches_do_not_advance_is_reported(site, monkeypatch, records):
+    site.old.produce("orders", "a")
+    site.old.produce("other", "b")
+    fetch = record_reader.fetch
+
+    def stall_orders(cluster, topic, *arguments):
+        rows = fetch(cluster, topic, *arguments)
+        if topic == "orders":
+            rows[0].records = records
+        return rows
+
+    monkeypatch.setattr(record_reader, "fetch", stall_orders)
+    monkeypatch.setattr(record_reader, "MAX_STALL_MS", 0)
+    assert "Topic orders was not saved: orders-0: the leader has returned nothing" in site.backup(code=1).err
+    assert site.generations("other")
 
 
 @pytest.mark.slower
