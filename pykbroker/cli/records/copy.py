@@ -77,10 +77,10 @@ def copy(
     execute: bool = flag("Copy the records. Without this, it only counts them."),
     cluster: Cluster = CLUSTER,
 ) -> None:
-    """Copy records to another topic, or resend dead letters, exactly once.
+    """Copy records to another topic, or resend dead letters.
 
-    After any interruption, the same command finishes the job. A later run copies only new records. It never deletes from
-    the source. A TOPIC may be a pattern such as 'orders*'.
+    Each record is copied exactly once. After any interruption, the same command finishes the job. A later run copies only
+    new records. It never deletes from the source. A TOPIC may be a pattern such as 'orders*'.
     """
     if to_origin == (target is not None):
         raise CommandError("give either --to TOPIC or --to-origin", exit_code=2)
