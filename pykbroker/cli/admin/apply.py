@@ -33,7 +33,7 @@ def apply(
     registry_url: str | None = schema_registry("The registry for the folder's schemas."),
     cluster: Cluster = CLUSTER,
 ) -> int:
-    """Create and update the topics and schemas that a folder declares.
+    """Create and update the topics and schemas of a folder.
 
     It shows the plan and asks first. It never loads records, and never deletes a topic, a schema or a setting. See
     `pykbroker manual project-folder`.
