@@ -170,7 +170,8 @@ class Broker(BrokerComponents):
         await self.security.create_initial_users(self.controller.configs)
         if self.startup_topics:
             create = self.controller.topic_auto_creation.create_via_controller
-            await nursery.start(create_startup_topics, self.startup_topics, create)
+            is_standalone = not self.metadata_store.is_shared
+            await nursery.start(create_startup_topics, self.startup_topics, create, is_standalone)
 
     async def _shut_down(self) -> None:
         """Do the part of a shutdown that needs the services to be running."""

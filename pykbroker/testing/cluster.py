@@ -7,8 +7,10 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from pykbroker.base.machine.localhost import LOCALHOST
+from pykbroker.base.text.words import parse_list
 from pykbroker.core.cluster.placement import partition_of
 from pykbroker.core.cluster.topics import OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC
+from pykbroker.server.controller.startup_topics import require_enough_brokers
 from pykbroker.testing.arguments import check_type, stringify_settings
 from pykbroker.testing.broker import HOST, Broker
 from pykbroker.testing.data import contents, reset
@@ -94,6 +96,7 @@ class Cluster(DataApi):
         if len(ports) != count:
             raise ValueError(f"ports must have one port for each of the {count} brokers, not {len(ports)}")
         settings = without_id(stringify_settings(settings), ID_SETTINGS if count > 1 else ["node.id"])
+        require_enough_brokers(parse_list(str(settings.get("pykbroker.create.topics", ""))), count)
         replicas = str(min(count, 3))
         shared = {
             "default.replication.factor": replicas,

@@ -54,7 +54,7 @@ pykbroker.races.delay.ms | int 500 | 1..10000 | read-only | used
 pykbroker.cluster.id | string null |  | read-only | used
     The cluster ID. A new cluster takes it, and startup fails if the data or the metadata belongs to another cluster.
 pykbroker.create.topics | list null |  | read-only | used
-    Topics to create at startup if they are missing, as a comma-separated list of NAME:PARTITIONS:REPLICAS[:POLICY].
+    Missing topics to create at startup, as a list of NAME:PARTITIONS:REPLICAS[:POLICY]. Startup fails for an invalid one.
 pykbroker.extra.topic.settings | list null |  | read-only | used
     Further topic settings, such as redpanda.remote.* or remote.storage.enable, that are stored but have no effect.
 pykbroker.features.epoch | int 0 | >=0 | cluster-wide | used

@@ -11,7 +11,7 @@ import pytest
 import trustme
 from confluent_kafka.admin import AdminClient, ConfigResource
 
-from pykbroker.errors import StartError
+from pykbroker.errors import ConfigError, StartError
 from pykbroker.testing.docker.containers.planning.plan import Plan
 from pykbroker.testing.docker.containers.spec import spec_of_options
 from pykbroker.testing.docker.stack.running import Stack
@@ -249,9 +249,9 @@ def test_rpk_creates_users_acls_and_topics(load: Load, caplog: pytest.LogCapture
     assert "`rpk topic create a` failed: denied" in warning
 
 
-def test_startup_topic_with_too_many_replicas_is_reported(caplog: pytest.LogCaptureFixture) -> None:
-    Stack(spec_of_options({"pykbroker.create.topics": "orders:3:3"}, 1, None)).stop()
-    assert "Cannot create topic orders" in caplog.text
+def test_startup_topic_with_too_many_replicas_is_an_error() -> None:
+    with pytest.raises(ConfigError, match="orders:3:3: cannot create this topic"):
+        Stack(spec_of_options({"pykbroker.create.topics": "orders:3:3"}, 1, None))
 
 
 def test_registry_starts_after_the_command_that_creates_its_user(load: Load) -> None:

@@ -11,11 +11,10 @@ from typing import TYPE_CHECKING
 from pykbroker.base.machine.clock import SystemClock
 from pykbroker.base.machine.localhost import LOCALHOST
 from pykbroker.base.machine.network import ListeningSocket
-from pykbroker.base.program_log import get_logger
 from pykbroker.base.text.words import parse_list
 from pykbroker.config.broker import BrokerConfig
 from pykbroker.errors import ExitCode, StartError
-from pykbroker.server.controller.startup_topics import parse_startup_topics
+from pykbroker.server.controller.startup_topics import require_enough_brokers
 from pykbroker.server.net.binding import explain_bind_error
 from pykbroker.testing.broker import HOST, MAX_RACE_HITS
 from pykbroker.testing.clock import VirtualClock
@@ -45,7 +44,6 @@ if TYPE_CHECKING:
     from pykbroker.testing.hosting.metadata_store import MetadataStore
     from pykbroker.testing.simulated.disk import MemoryDisk
 
-logger = get_logger(__package__)
 
 CREATE_TOPICS = "pykbroker.create.topics"
 STORE_NAME = "cluster-metadata"  # It is in the folder of the first service that uses the store.
@@ -101,6 +99,12 @@ class Stack:
         store = None if spec.store is None else id(spec.store)
         topics = ",".join(filter(None, (each.settings.get(CREATE_TOPICS) for each in spec.brokers)))
         distinct_topics = ",".join(dict.fromkeys(topics.split(",")))
+        has_external_store = store is None and any(
+            each.settings.get("zookeeper.connect") for each in spec.brokers
+        )
+        if not has_external_store:
+            require_enough_brokers(parse_list(topics), len(spec.brokers))
+
         brokers = []
         for broker_spec in spec.brokers:
             overrides = {}
@@ -114,11 +118,6 @@ class Stack:
                     brokers[0].add_scram_credential(credential)
         for broker in brokers:
             broker.wait_for_brokers(len(brokers))
-        has_external_store = store is None and any(
-            each.settings.get("zookeeper.connect") for each in spec.brokers
-        )
-        if not has_external_store:
-            _warn_about_replicas(topics, len(brokers))
         if len(brokers) > 1:
             with errors_of_service(spec.brokers[0].name):
                 brokers[0].check_peers()
@@ -237,17 +236,3 @@ class Stack:
     def stop(self) -> None:
         """Stop everything and complete `activity`. Raises whatever ended a broker earlier."""
         self._launcher.stop()
-
-
-def _warn_about_replicas(topics: str, broker_count: int) -> None:
-    """The broker waits for further brokers to create such a topic, but none will join this cluster."""
-    for topic in parse_startup_topics(dict.fromkeys(parse_list(topics))):
-        if topic.replication_factor > broker_count:
-            logger.warning(
-                "Cannot create topic %s from %s: its replication factor is %d, but the number of brokers is %d "
-                "(INVALID_REPLICATION_FACTOR)",
-                topic.name,
-                CREATE_TOPICS,
-                topic.replication_factor,
-                broker_count,
-            )
