@@ -18,6 +18,7 @@ HERE = Path(__file__).parent
 
 pytest.register_assert_rewrite("pykbroker_conformance.frame", "pykbroker_conformance.cases")
 
+from pykbroker.errors import StartError  # noqa: E402
 from pykbroker.tools.client.settings import read_client_settings  # noqa: E402
 from pykbroker_conformance.brokers import PEERS  # noqa: E402
 from pykbroker_conformance.clients import drivers  # noqa: E402
@@ -142,6 +143,7 @@ def pytest_configure(config: pytest.Config) -> None:
         config.option.bootstrap = address = normalize_address(value)
         if is_main_process:
             check_reachable(address)
+            check_describable(address, config.getoption("--command-config"))
             reporter = config.pluginmanager.get_plugin("conformance-reporter")
             config.pluginmanager.register(Watchdog(address, reporter), "conformance-lifeline")
     for option in ("--emulate", "--races", "--construct"):
@@ -197,6 +199,17 @@ def check_reachable(address: str) -> None:
         socket.create_connection((host.strip("[]"), int(port)), CONNECT_TIMEOUT_S).close()
     except OSError as error:
         raise pytest.UsageError(f"--bootstrap {address}: cannot connect to the broker: {error}") from None
+
+
+def check_describable(address: str, command_config: str | None) -> None:
+    """Report an invalid ApiVersions or Metadata response once, instead of failing every check."""
+    try:
+        connector = connector_from_settings(command_config) if command_config else None
+        BrokerInfo(address, connector=connector).describe()
+    except (AssertionError, OSError, StartError) as error:
+        raise pytest.UsageError(
+            f"--bootstrap {address}: ApiVersions or Metadata fails, which every check needs: {error}"
+        ) from None
 
 
 CONNECT_TIMEOUT_S = 10.0

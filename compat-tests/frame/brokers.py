@@ -8,7 +8,7 @@ from functools import cached_property
 from typing import Any, NamedTuple, Self, TypeVar
 
 from pykbroker_conformance.frame.broker_info import BrokerInfo
-from pykbroker_conformance.frame.cases import Check, api_name, check_needs
+from pykbroker_conformance.frame.cases import Check, NotSupported, api_name, check_needs
 from pykbroker_conformance.frame.connection import Connection
 from pykbroker_conformance.frame.exchanges import Trace
 from pykbroker_conformance.frame.foreign_changes import check_request, is_cluster_change
@@ -186,8 +186,14 @@ class Brokers:
         return connection
 
     def _guard(self, request: Any) -> None:
+        message = message_of(request)
+        is_of_a_case = self._check is not None or bool(self._max_versions)
+        # Another listener may advertise other APIs.
+        if is_of_a_case and self._login is None and not self.announces(message):
+            raise NotSupported(f"the broker does not advertise {api_name(message)}", _use_item_location=True)
+
         if is_cluster_change(request):
-            self.trace.cluster_change = api_name(message_of(request))
+            self.trace.cluster_change = api_name(message)
         check_request(self.broker_info, request)
 
     def tls_context(self) -> ssl.SSLContext | None:

@@ -125,8 +125,9 @@ class Kafka(Brokers):
         self.broker_info.topic_ids[name] = bytes(topic_id)
         if self.broker_info.assigns_topic_ids is None:
             self.broker_info.assigns_topic_ids = topic_id != NO_ID
-        for index in range(partitions):
-            eventually(lambda index=index: self._offset(name, index, LATEST).error_code == 0)
+        if self.announces(ListOffsetsRequest):
+            for index in range(partitions):
+                eventually(lambda index=index: self._offset(name, index, LATEST).error_code == 0)
         return Topic(name, bytes(topic_id), partitions)
 
     def group(self, *, ready: bool = True) -> str:
@@ -155,6 +156,8 @@ class Kafka(Brokers):
         The probe is an OffsetFetch, because Kafka responds to a Heartbeat while it is still loading.
         """
         self.coordinator(group, GROUP)
+        if not self.announces(OffsetFetchRequest):
+            return
         version = self.broker_info.version(OffsetFetchRequest)
         requested = OffsetFetchRequestGroup(group_id=group, topics=[])
         request = OffsetFetchRequest(group_id=group, topics=[], groups=[requested])

@@ -148,6 +148,14 @@ def test_problems_group_by_the_request_that_went_wrong() -> None:
     ]
 
 
+def test_cosmetic_problem_of_many_cases_follows_one_that_breaks_a_client() -> None:
+    wording = [
+        check(f"a/a.py::test_{number}", title="Fetch: wording", severity="cosmetic") for number in range(3)
+    ]
+    broken = check("a/a.py::test_broken", title="Fetch: broken", severity="client fails")
+    assert [each.severity for each in problems(results(*wording, broken))] == ["client fails", "cosmetic"]
+
+
 def test_page_shows_a_rare_loss_of_data_in_full() -> None:
     common = [check(f"a/a.py::test_{number}", title=f"Fetch: symptom {number // 2}") for number in range(200)]
     lost = check(

@@ -16,6 +16,7 @@ from pykbroker.base.processes.programs import quote_argument
 from pykbroker_conformance.frame.report.impact import describe_impact, rank
 from pykbroker_conformance.frame.report.results import (
     CLIENT_FAILS,
+    COSMETIC,
     DATA_LOSS,
     FAIL,
     HISTORY_HEADING,
@@ -119,14 +120,22 @@ class Problem:
 
 
 def problems(results: Results) -> list[Problem]:
-    """Return the problems: those that explain the most cases first, then by severity and impact. Known ones come last."""
+    """Return the problems: those that explain the most cases first, then by severity and impact.
+
+    Cosmetic ones follow all that break a client, however many cases they explain. Known ones come last.
+    """
     common: dict[str, list[Finding]] = {}
     for finding in findings(results):
         common.setdefault(symptom(finding.example) or finding.case, []).append(finding)
     found = [Problem(group, key if len(group) > 1 else "") for key, group in common.items()]
     return sorted(
         found,
-        key=lambda each: (each.findings[0].is_known, -len(each.findings), SEVERITIES.index(each.severity)),
+        key=lambda each: (
+            each.findings[0].is_known,
+            each.severity == COSMETIC,
+            -len(each.findings),
+            SEVERITIES.index(each.severity),
+        ),
     )
 
 
