@@ -8,6 +8,7 @@ from typing import Self
 
 from pykbroker.testing.data.group_methods import GroupMethods
 from pykbroker.testing.data.record_methods import RecordMethods
+from pykbroker.testing.data.split_keys import explain_split_key
 from pykbroker.testing.mistakes import FinalChecks, warn
 
 
@@ -43,6 +44,23 @@ class DataApi(GroupMethods, RecordMethods):
         """
         return [mistake for checks in self._final_checks() for mistake in checks.run()]
 
+    def find_likely_mistakes(self) -> list[tuple[str, tuple[str, int]]]:
+        """Like `find_mistakes`, for those that fail a test only with `kafka_strict = true`.
+
+        :meta private:
+        """
+        found = []
+        for checks in self._final_checks():
+            while checks.unplaced_keys:
+                topic, (keys, location) = checks.unplaced_keys.popitem()
+                nodes = self._router.targets()
+                requests = [
+                    each for node in nodes for each in node.faults._requests.of("Produce", topic=topic)
+                ]
+                if message := explain_split_key(topic, keys, requests):
+                    found.append((message, location))
+        return found
+
     def discard_checks(self) -> None:
         """Remove the checks that `find_mistakes` would run.
 
@@ -56,9 +74,11 @@ class DataApi(GroupMethods, RecordMethods):
         return [each._checks for each in injectors]
 
     def warn_of_mistakes(self, report: Callable[[str, tuple[str, int]], None] = warn) -> None:
-        """Report each result of `find_mistakes`.
+        """Report each result of `find_mistakes`, and warn of those of `find_likely_mistakes`.
 
         :meta private:
         """
         for message, location in self.find_mistakes():
             report(message, location)
+        for message, location in self.find_likely_mistakes():
+            warn(message, location)

@@ -7,11 +7,13 @@ names `KafkaTestWarning` or the message: a project that hides all warnings has n
 
 from __future__ import annotations
 
+import re
 import sys
 import warnings
 from collections.abc import Callable, Hashable
 
 MAX_CHECKS = 1000
+OPTIONAL_HINT = "If that is intended, call .optional() on this fault."
 
 
 class KafkaTestWarning(UserWarning):
@@ -52,6 +54,15 @@ def report_nothing_checked(message: str, location: tuple[str, int]) -> None:
         raise KafkaTestWarning(message)
 
 
+def with_exemption_hint(message: str) -> str:
+    """Add how to exempt a test from this one report. A filter for the whole category would hide other mistakes too."""
+    if message.endswith(OPTIONAL_HINT):
+        return message
+    first_clause = re.split(r"[:;,\n]", message)[0]
+    pattern = re.sub(r"[^\w =-]", ".", first_clause)
+    return f'{message}\nIf that is intended, add @pytest.mark.filterwarnings("ignore:{pattern}").'
+
+
 def caller_location() -> tuple[str, int]:
     """Return the file and line of the innermost caller outside of pykbroker."""
     frame = sys._getframe(1)
@@ -61,9 +72,14 @@ def caller_location() -> tuple[str, int]:
 
 
 class FinalChecks:
-    """The checks that can be decided only when the test ends. Each returns the description of a mistake, or None."""
+    """The checks that can be decided only when the test ends. Each returns the description of a mistake, or None.
+
+    Attributes:
+        unplaced_keys: By topic, the keys that `produce` has put into partition 0 by default, and its first such call.
+    """
 
     def __init__(self) -> None:
+        self.unplaced_keys: dict[str, tuple[set[bytes], tuple[str, int]]] = {}
         self._checks: dict[Hashable, tuple[Callable[[], str | None], tuple[str, int]]] = {}
 
     def add(self, key: Hashable, check: Callable[[], str | None]) -> None:
@@ -76,7 +92,12 @@ class FinalChecks:
         self._checks.pop(key, None)
         self.add(key, lambda: None)
 
+    def add_unplaced_key(self, topic: str, key: bytes) -> None:
+        keys, _ = self.unplaced_keys.setdefault(topic, (set(), caller_location()))
+        keys.add(key)
+
     def clear(self) -> None:
+        self.unplaced_keys = {}
         self._checks = {}
 
     def run(self) -> list[tuple[str, tuple[str, int]]]:

@@ -31,9 +31,6 @@ RECORD_APIS = ("Produce", "Fetch", "ShareFetch")
 TOPIC_NAME = re.compile(r"[\w.-]+")
 PRODUCE_COUNT: pytest.StashKey[int] = pytest.StashKey()  # That of the shared broker before the test.
 HAS_MARKER_WARNING: pytest.StashKey[bool] = pytest.StashKey()
-EXEMPTION_HINT = (
-    'If that is intended, add @pytest.mark.filterwarnings("ignore::pykbroker.testing.KafkaTestWarning").'
-)
 ANYIO_HINT = """\
 anyio also runs this test on Trio, which pykbroker installs. If your code needs asyncio, define anyio_backend in conftest.py:
 
@@ -54,7 +51,12 @@ def pytest_runtest_call(item: pytest.Item) -> Generator[None, None, None]:
     shared = item.config.stash[RESETS].broker
     if shared is None and not fixtures_of(item):
         return
-    from pykbroker.testing.mistakes import KafkaTestWarning, report_nothing_checked, warn  # noqa: PLC0415
+    from pykbroker.testing.mistakes import (  # noqa: PLC0415
+        KafkaTestWarning,
+        report_nothing_checked,
+        warn,
+        with_exemption_hint,
+    )
 
     try:
         reports = [partial(report_nothing_checked, *each) for each in final_mistakes_of(item)]
@@ -69,9 +71,9 @@ def pytest_runtest_call(item: pytest.Item) -> Generator[None, None, None]:
         try:
             report()
         except KafkaTestWarning as warning:
-            failures.append(f"KafkaTestWarning: {warning}")
+            failures.append(f"KafkaTestWarning: {with_exemption_hint(str(warning))}")
     if failures:
-        pytest.fail("\n".join([*failures, EXEMPTION_HINT]), pytrace=False)
+        pytest.fail("\n".join(failures), pytrace=False)
 
 
 def signature_of(item: pytest.Item) -> Collection[str]:
@@ -91,9 +93,9 @@ def final_mistakes_of(item: pytest.Item) -> list[tuple[str, tuple[str, int]]]:
 
 
 def mistakes_of(item: pytest.Item, has_failed: bool = False) -> list[tuple[str, tuple[str, int]]]:
-    """Return the likely mistakes in a test's choice of fixtures, each with its file and line."""
+    """Return the likely mistakes in a test's records and its choice of fixtures, each with its file and line."""
     ours = fixtures_of(item)
-    found: list[tuple[str, tuple[str, int]]] = []
+    found = [mistake for fixture in ours for mistake in fixture.find_likely_mistakes()]
     if not isinstance(item, pytest.Function) or not ours:
         return found
     names = {name for name, value in item.funcargs.items() if any(value is each for each in ours)}

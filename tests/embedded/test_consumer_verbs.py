@@ -7,7 +7,7 @@ import pytest
 from confluent_kafka import Consumer
 
 from pykbroker.errors import ApiError
-from pykbroker.testing import Broker, Cluster, KafkaTestWarning
+from pykbroker.testing import Broker, Cluster
 from tests.support.share_consumers import count_fetching_members
 from tests.support.waiting import eventually
 
@@ -113,15 +113,6 @@ def test_encoding_needs_a_schema(broker):
         broker.produce("orders", {"id": 7}, encoded=True)
     with pytest.raises(ValueError, match=r"missing\.avsc"):
         broker.produce("orders", {"id": 7}, schema="missing.avsc")
-
-
-def test_key_in_a_topic_of_several_partitions_needs_a_choice(broker):
-    broker.create_topic("orders", 2)
-    broker.produce("orders", "a", key="k", partition=0)
-    broker.produce("orders", "a", key="k", partitioner="crc32")
-    broker.produce("orders", "a")
-    with pytest.warns(KafkaTestWarning, match='partitioner="crc32"'):
-        broker.produce("orders", "a", key="k")
 
 
 def test_topic_with_tiered_storage_can_be_admitted(broker):

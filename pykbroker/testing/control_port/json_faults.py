@@ -125,7 +125,7 @@ def describe_fault(fault: ActiveFault) -> dict[str, Any]:
         result |= {
             name: value for name, value in selection.items() if value != SELECTOR_PARAMETERS[name].default
         }
-        result["hits"] = fault.hits
+        result["hits"] = fault._hits
     return result
 
 

@@ -17,7 +17,6 @@ from pykbroker.testing.data.contents import Data, Headers, StoredRecord, existin
 from pykbroker.testing.data.ended_transactions import EndedTransactions
 from pykbroker.testing.data.record_form import RecordForm
 from pykbroker.testing.data.topic_methods import TopicMethods
-from pykbroker.testing.mistakes import warn
 from pykbroker.tools.client.partitioner import partition_for_key
 from wire.errors import ErrorCode
 
@@ -52,8 +51,8 @@ class RecordMethods(TopicMethods):
             *values: Bytes, strings (encoded as UTF-8) or None. The same types apply to `key` and to header values.
             value: A single value, in place of `values`.
             headers: A mapping, or a sequence of (name, value) pairs.
-            partition: The default is 0. For a key in a topic with several partitions, that causes a `KafkaTestWarning`,
-                because the application's records with that key may be in another one.
+            partition: The default is 0. If a client writes the same key to another partition, that default causes a
+                `KafkaTestWarning` at the end of the test.
             partitioner: Choose the partition by the hash of the key, in place of `partition`. "murmur2" is the default
                 of the Java client, kafka-python and aiokafka, and "crc32" that of confluent-kafka and librdkafka.
             timestamp_ms: Milliseconds since the Unix epoch. The default is the broker's current time.
@@ -108,10 +107,7 @@ class RecordMethods(TopicMethods):
             return 0
         if partitioner is not None:
             return partition_for_key(key, count, partitioner)
-        warn(
-            f"produce() writes a key to partition 0 of the {count} in {topic}, where the application's records with that"
-            ' key may not be; give partition=, partitioner="crc32" for confluent-kafka, or partitioner="murmur2"'
-        )
+        self.faults._checks.add_unplaced_key(topic, key)
         return 0
 
     def _registry_client(self) -> RegistryClient:

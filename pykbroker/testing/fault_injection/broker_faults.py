@@ -24,7 +24,7 @@ from pykbroker.testing.data.contents import POLL_INTERVAL_S
 from pykbroker.testing.data.group_contents import access
 from pykbroker.testing.data.propagation import wait_until_settled
 from pykbroker.testing.hosting.supervisor import Supervisor
-from pykbroker.testing.mistakes import FinalChecks
+from pykbroker.testing.mistakes import OPTIONAL_HINT, FinalChecks
 from pykbroker.testing.patches import suspend_patches
 
 if TYPE_CHECKING:
@@ -57,6 +57,12 @@ class BrokerFaults:
     def _activate(self, kind: str, undo: Callable[[], object], **details: Any) -> ActiveFault:
         """Register a lasting fault. Removing it calls `undo`."""
         raise NotImplementedError
+
+    def _require_effect(self, fault: ActiveFault, has_effect: Callable[[], bool], reason: str) -> ActiveFault:
+        """Check at the end of the test that a fault has had an effect, and return the fault."""
+        message = f"the fault {fault.kind} had no effect: {reason}. {OPTIONAL_HINT}"
+        self._checks.add(fault, lambda: None if has_effect() else message)
+        return fault
 
     def attach(self, router: Router) -> None:
         """Bind these faults to a broker, or to all brokers of a cluster.
@@ -136,16 +142,12 @@ class BrokerFaults:
             for each in node.server.ports.listeners
         }
 
-        def explain() -> str | None:
-            if any(each.rejected_count > count for each, count in before.items()):
-                return None
-            return (
-                "the fault refuse_connections had no effect: no client opened a connection; see disconnect()"
-            )
+        def has_refused() -> bool:
+            return any(each.rejected_count > count for each, count in before.items())
 
         self._on_each(accept_connections, False)
-        self._checks.add("refuse_connections", explain)
-        return self._activate("refuse_connections", partial(self._on_each, accept_connections, True))
+        fault = self._activate("refuse_connections", partial(self._on_each, accept_connections, True))
+        return self._require_effect(fault, has_refused, "no client opened a connection; see disconnect()")
 
     def _add_disk_fault(self, kind: str, field: str, value: Any, **details: Any) -> ActiveFault:
         def set_on_disks(setting: Any) -> None:
@@ -156,11 +158,12 @@ class BrokerFaults:
             return sum(node.supervisor.disk_faults.hits[field] for node in self._router.targets())
 
         before = count_hits()
-        message = f"the fault {kind} had no effect: the broker did no such disk operation"
-        self._checks.add(kind, lambda: message if count_hits() == before else None)
         set_on_disks(value)
         healthy_value = type(value)()  # False, or no delay
-        return self._activate(kind, partial(set_on_disks, healthy_value), **details)
+        fault = self._activate(kind, partial(set_on_disks, healthy_value), **details)
+        return self._require_effect(
+            fault, lambda: count_hits() != before, "the broker did no such disk operation"
+        )
 
     @broker_fault
     def disk_full(self) -> ActiveFault:
@@ -241,10 +244,8 @@ class BrokerFaults:
             fault.end()
 
         self._registry_faults = (*self._registry_faults, fault)
-        self._checks.add(
-            fault, lambda: None if fault.is_hit else f"the fault {kind} had no effect: no request matched it"
-        )
-        return self._activate(kind, undo, **details)
+        active = self._activate(kind, undo, **details)
+        return self._require_effect(active, lambda: fault.is_hit, "no request matched it")
 
     @broker_fault
     def registry_fails(

@@ -29,7 +29,7 @@ from pykbroker.testing.fault_injection.broker_faults import BrokerFaults
 from pykbroker.testing.fault_injection.request_actions import Action, CallNext, FaultHit
 from pykbroker.testing.fault_injection.request_faults import RequestSelector
 from pykbroker.testing.filter_fields import explain_mismatch
-from pykbroker.testing.mistakes import FinalChecks
+from pykbroker.testing.mistakes import OPTIONAL_HINT, FinalChecks
 from pykbroker.testing.requests import (
     LARGE_REQUEST_BYTES,
     TYPICAL_REQUEST_BYTES,
@@ -73,6 +73,14 @@ class ActiveFault:
             self._faults.forget(self)
             undo()
 
+    def optional(self) -> Self:
+        """Let the test pass even if this fault affects nothing, and return the fault.
+
+        Use it to show that something keeps working during a fault. The other checks of the test still apply.
+        """
+        self._faults._checks.waive(self)
+        return self
+
     def __enter__(self) -> Self:
         return self
 
@@ -87,11 +95,7 @@ class ActiveFault:
 
 
 class Fault(ActiveFault):
-    """An `ActiveFault` that applies to requests.
-
-    Attributes:
-        hits: The number of requests that it has affected.
-    """
+    """An `ActiveFault` that applies to requests."""
 
     def __init__(
         self,
@@ -104,7 +108,8 @@ class Fault(ActiveFault):
     ) -> None:
         super().__init__(faults, number, kind, details, self._release)
         self.on = on
-        self.hits = 0
+        self._hits = 0
+        self._has_shown_no_hits = False
         self._match_count = 0
         self._lock = threading.Lock()
         self._rng = random.Random(on.seed)
@@ -113,6 +118,12 @@ class Fault(ActiveFault):
         self._has_effect = False
         self._running: dict[int, FaultHit] = {}
         self._waiting: list[Callable[[], object]] = []
+
+    @property
+    def hits(self) -> int:
+        """The number of requests that it has affected. A test that has read 0 here does not fail for an unused fault."""
+        self._has_shown_no_hits |= self._hits == 0
+        return self._hits
 
     def matches(self, request: Request) -> bool:
         """Return whether the fault applies to `request`, and count the hit.
@@ -126,12 +137,12 @@ class Fault(ActiveFault):
         with self._lock:  # The brokers of a cluster share its faults.
             self._match_count += 1
             is_too_early = self._match_count < on.nth
-            is_used_up = on.times is not None and self.hits >= on.times
+            is_used_up = on.times is not None and self._hits >= on.times
             if is_too_early or is_used_up:
                 return False
             if on.probability < 1 and self._rng.random() >= on.probability:
                 return False
-            self.hits += 1
+            self._hits += 1
             return True
 
     def may_match(self, api: str, client_id: str | None) -> bool:
@@ -144,7 +155,7 @@ class Fault(ActiveFault):
             (on.apis is None or api in on.apis)
             and on.filter.api in (None, api)
             and on.filter.client_id in (None, client_id)
-            and (on.times is None or self.hits < on.times)
+            and (on.times is None or self._hits < on.times)
         )
 
     async def act(self, ctx: Context, bound: BoundApi, call_next: CallNext, request: Any) -> Any:
@@ -165,8 +176,10 @@ class Fault(ActiveFault):
         running = [*self._running.values()]
         if self._has_effect or any(each.has_effect for each in running):
             return None
-        if self.hits:
+        if self._hits:
             reason = NO_EFFECT_REASONS.get(self.kind)
+        elif self._has_shown_no_hits:
+            reason = None
         elif self._match_count:
             reason = f"nth and probability selected none of the {self._match_count} matching requests"
         elif on.apis is not None and on.filter.api not in (None, *on.apis):
@@ -175,7 +188,7 @@ class Fault(ActiveFault):
             reason = explain_mismatch(on.apis, on.filter) or NO_MATCH
         else:
             reason = NO_MATCH
-        return reason and f"the fault {self.kind} ({on.filter}) had no effect: {reason}"
+        return reason and f"the fault {self.kind} ({on.filter}) had no effect: {reason}. {OPTIONAL_HINT}"
 
     async def _wait_removed(self) -> None:
         removed = trio.Event()

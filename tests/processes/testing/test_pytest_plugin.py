@@ -156,6 +156,37 @@ def test_kafka_strict_and_filters_decide_which_mistakes_fail(pytester: pytest.Py
     run(pytester, *lenient).assert_outcomes(passed=6, warnings=5)
 
 
+SPLIT_KEY = """
+import pytest
+from confluent_kafka import Producer
+
+# MARKER
+def test_two_typos(kafka_broker):
+    kafka_broker.records("shop.typo")
+    kafka_broker.records("other")
+
+def test_split_key(kafka_broker):
+    kafka_broker.create_topic("orders", 2)
+    kafka_broker.produce("orders", "a", key="k")
+    producer = Producer(kafka_broker.client_settings())
+    producer.produce("orders", "b", "k", 1)
+    producer.flush(30)
+"""
+
+
+def test_recommended_filter_exempts_one_report(pytester: pytest.Pytester) -> None:
+    pytester.makepyfile(SPLIT_KEY)
+    result = run(pytester)
+    result.assert_outcomes(passed=1, failed=1, warnings=1)
+    hint = next(line for line in result.outlines if line.startswith("If that is intended"))
+
+    pytester.makepyfile(SPLIT_KEY.replace("# MARKER", hint[hint.index("@") : -1]))
+    result = run(pytester, "-o", "kafka_strict=true")
+    result.assert_outcomes(failed=2)
+    result.stdout.fnmatch_lines(["KafkaTestWarning: records() read the topic other*", "*to partition 1*"])
+    result.stdout.no_fnmatch_line("KafkaTestWarning: records() read the topic shop*")
+
+
 CORRECT = """
 from unittest import TestCase, expectedFailure
 

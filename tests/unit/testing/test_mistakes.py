@@ -52,6 +52,58 @@ def test_correct_test_has_no_mistakes(kafka_broker: Broker) -> None:
     assert kafka_broker.find_mistakes() == []
 
 
+OPTIONAL_FAULTS = {
+    "hold": lambda faults: faults.on("Produce").hold(),
+    "disk_full": lambda faults: faults.disk_full(),
+    "refuse_connections": lambda faults: faults.refuse_connections(),
+    "registry_fails": lambda faults: faults.registry_fails(),
+}
+
+
+@pytest.mark.parametrize("kind", OPTIONAL_FAULTS)
+def test_optional_exempts_only_its_own_fault(kafka_broker: Broker, kind: str) -> None:
+    add_fault = OPTIONAL_FAULTS[kind]
+    with add_fault(kafka_broker.faults).optional():
+        pass
+    add_fault(kafka_broker.faults).remove()
+    kafka_broker.records("typo")
+    (of_fault, _), (of_topic, _) = kafka_broker.find_mistakes()
+    assert (kind in of_fault, ".optional()" in of_fault, "typo" in of_topic) == (True, True, True)
+
+
+def test_fault_whose_hits_were_read_as_zero_is_exempt(kafka_broker: Broker) -> None:
+    assert kafka_broker.faults.on("OffsetCommit").hold().hits == 0
+    without_effect = kafka_broker.faults.on("Produce").not_enough_replicas()
+    assert without_effect.hits == 0
+    send(kafka_broker)
+    assert without_effect.hits == 1
+    [(message, _)] = kafka_broker.find_mistakes()
+    assert "had acks=all" in message
+
+
+def send_key(broker: Broker, topic: str, key: str, partition: int) -> None:
+    producer = Producer(broker.client_settings() | {"compression.type": "gzip"})
+    producer.produce(topic, "x" * 100, key, partition)
+    assert producer.flush(DEADLINE_S) == 0
+
+
+def test_default_partition_warns_only_if_a_client_writes_the_key_elsewhere(kafka_broker: Broker) -> None:
+    for topic in "orders", "refunds":
+        kafka_broker.create_topic(topic, 2)
+    kafka_broker.produce("orders", "a", key="k")
+    kafka_broker.produce("orders", "a", key="placed", partition=0)
+    send_key(kafka_broker, "orders", "k", 0)
+    send_key(kafka_broker, "orders", "placed", 1)
+    send_key(kafka_broker, "refunds", "k", 1)
+    assert kafka_broker.find_likely_mistakes() == []
+
+    kafka_broker.produce("orders", "a", key="k")
+    send_key(kafka_broker, "orders", "k", 1)
+    with pytest.warns(KafkaTestWarning, match='to partition 1; .*partitioner="crc32"') as caught:
+        kafka_broker.warn_of_mistakes()
+    assert [each.filename for each in caught] == [__file__]
+
+
 def test_filterable_fields_are_known_for_every_api() -> None:
     fields = {api: filterable_fields(api) for api in APIS}
     assert fields["FindCoordinator"] == {"group", "transactional_id"}
