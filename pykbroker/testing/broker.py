@@ -35,7 +35,7 @@ from pykbroker.testing.client_isolation.running_consumers import Outcome, Runnin
 from pykbroker.testing.client_isolation.stale_clients import StaleClients
 from pykbroker.testing.client_isolation.wider_fixtures import WiderFixtures
 from pykbroker.testing.clock import TestClock, VirtualClock
-from pykbroker.testing.data import contents
+from pykbroker.testing.data import contents, initial_state
 from pykbroker.testing.data.broker_lookup import Node, Router
 from pykbroker.testing.data.propagation import wait_until_settled
 from pykbroker.testing.data.reset import Setup, current_acls, next_leader_epochs
@@ -400,10 +400,10 @@ class Broker(DataApi):
         """Reset the broker to its initial state, as `kafka_broker` does before each test.
 
         This removes faults, topics, groups, schemas, ACLs, changed settings and recorded requests, aborts open
-        transactions, and resets the clock. The topics of `pykbroker.create.topics` are created again. Clients stay
-        connected and continue, except for share consumers, which stop when their group is gone, and the producers
-        of open transactions, which are fenced. If `flush_fails` has hit a log that is still in use,
-        the broker restarts first.
+        transactions, and resets the clock. The topics of `pykbroker.create.topics` are created again, and what `--records`
+        or `kafka_records` has loaded is restored. Clients stay connected and continue, except for share consumers, which
+        stop when their group is gone, and the producers of open transactions, which are fenced. If `flush_fails` has hit
+        a log that is still in use, the broker restarts first.
 
         What `share` has declared stays, without records. On the broker of the fixtures, so does whatever an active
         fixture with a wider scope has set up.
@@ -435,6 +435,8 @@ class Broker(DataApi):
         topics = self.topics
         result = self._node.run(self._reset, topics)
         self._forget_clients(topics)
+        if self._fixtures.initial.records:  # They need the clock to be reset.
+            self._node.run(initial_state.write_records, self._fixtures.initial)
         return result
 
     async def _reset(
@@ -444,9 +446,10 @@ class Broker(DataApi):
         fixtures = self._fixtures
         schemas = fixtures.schemas()
         keeps_schema_ids = bool(schemas) or fixtures.may_hold_schema_ids
-        if self.has_schema_registry and keeps_schema_ids:
+        schemas = [*fixtures.initial.schemas, *schemas]
+        if schemas or keeps_schema_ids:
             from pykbroker.testing.data import kept_schemas  # noqa: PLC0415
-
+        if self.has_schema_registry and keeps_schema_ids:
             earlier_schemas = await kept_schemas.read_records(server)
             schemas = kept_schemas.soft_deleted(earlier_schemas) + schemas
 
@@ -524,7 +527,7 @@ class Broker(DataApi):
         """Call `clear`, or start the broker again at the same address if it was stopped."""
         has_restarted = self._restart_if_stopped()
         # A new broker lacks what the fixtures have set up, which a reset restores.
-        if not has_restarted or self._fixtures.active:
+        if not has_restarted or self._fixtures.active or any(self._fixtures.initial):
             self.clear()
 
     def _restart_if_stopped(self) -> bool:
@@ -536,7 +539,7 @@ class Broker(DataApi):
         self.requests.clear()
         with suspend_patches():
             self._start()
-        if self._fixtures.may_hold_schema_ids:
+        if self._fixtures.may_hold_schema_ids or self._fixtures.initial.schemas:
             address = urlsplit(self._registry_url)
             self.open_schema_registry(address.port or 0, self._registry_host)
         return True

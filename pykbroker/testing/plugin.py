@@ -48,6 +48,14 @@ def pytest_addoption(parser: pytest.Parser, pluginmanager: pytest.PytestPluginMa
     parser.addini(
         "kafka_settings", "NAME=VALUE lines: settings of the broker of the Kafka fixtures", "linelist"
     )
+    parser.addini(
+        "kafka_records",
+        "folders and files with the topics, schemas and records that each test starts with",
+        "args",
+    )
+    parser.addini(
+        "kafka_records_partitioner", "how a key of kafka_records chooses its partition: murmur2 or crc32"
+    )
     parser.addini("kafka_emulate", "the Apache Kafka release that the Kafka fixtures emulate, such as 3.9")
     parser.addini("kafka_races", RACES_HELP, "bool", False)
     parser.addini(
@@ -204,6 +212,9 @@ def kafka_broker(request: pytest.FixtureRequest) -> Iterator[Broker]:
     `kafka_races`, and the option `--kafka-races`, apply to all fixtures. In pytest.ini, put each setting and each comment
     on its own line.
 
+    The ini option `kafka_records` names folders and files like `pykbroker dev --records`. Each test of any fixture starts
+    with their topics, schemas and records. `kafka_records_partitioner = crc32` places keys as confluent-kafka does.
+
     A test fails if a fault had no effect, if `records` read a topic that never existed, or if `wait_consumed`
     returned although nothing was consumed. `kafka_strict = false` makes these warnings, and `true` fails for
     other likely mistakes too.
@@ -232,6 +243,7 @@ def kafka_broker(request: pytest.FixtureRequest) -> Iterator[Broker]:
     else:
         settings = with_marker(settings_of(request.config), marker_arguments)
         with start_or_fail(lambda: new_broker(settings, **marker_arguments.security)) as broker:
+            load_records(request.config, broker)
             yield broker
 
 
@@ -243,6 +255,7 @@ def kafka_cluster(request: pytest.FixtureRequest) -> Iterator[Cluster]:
     settings = with_marker(settings_of(request.config), marker_arguments)
     count = 3 if marker_arguments.brokers is None else marker_arguments.brokers
     with start_or_fail(lambda: testing.Cluster(count, settings, **marker_arguments.security)) as cluster:
+        load_records(request.config, cluster.brokers[0])
         yield cluster
 
 
@@ -261,6 +274,12 @@ def kafka_topic(kafka_broker: Broker, request: pytest.FixtureRequest) -> str:
     name = name[:200].strip("-.") or "topic"
     kafka_broker.create_topic(name)
     return name
+
+
+def load_records(config: pytest.Config, broker: Broker) -> None:
+    from pykbroker.testing import plugin_records  # noqa: PLC0415
+
+    start_or_fail(lambda: plugin_records.load(config, broker))
 
 
 def settings_of(config: pytest.Config) -> dict[str, str]:

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, NamedTuple
 import pytest
 
 from pykbroker.errors import StartError
+from pykbroker.testing import plugin_records
 from pykbroker.testing.mistakes import KafkaTestWarning
 
 if TYPE_CHECKING:
@@ -41,6 +42,7 @@ def start(config: pytest.Config, create: Callable[[], Broker]) -> Broker:
         _released.pop().stop()
     broker = create()
     config.add_cleanup(partial(stop_if_unused, broker))
+    plugin_records.load(config, broker)
     return broker
 
 

@@ -12,12 +12,15 @@ from pykbroker.base.installation.collector import rare_collections
 from pykbroker.base.text.words import pluralize
 from pykbroker.cli.common.client_options import CLUSTER, Cluster
 from pykbroker.cli.common.command_tree import command
-from pykbroker.cli.common.options import argument, flag, option
+from pykbroker.cli.common.decoded_records import registry_client
+from pykbroker.cli.common.form_options import KEY_COLUMN, KEY_SEPARATOR, REENCODE, check_form, records_as
+from pykbroker.cli.common.options import argument, flag, option, options
 from pykbroker.cli.common.progress import Progress
 from pykbroker.cli.common.tables import print_rows
 from pykbroker.cli.records.append_run import RESUME_HINT, AppendRun
 from pykbroker.cli.records.partitioner_option import PARTITIONER
 from pykbroker.cli.records.produce import CODECS
+from pykbroker.cli.records.schema_options import SchemaOptions
 from pykbroker.errors import StartError
 from pykbroker.tools.client.append_journal import JournalFile
 from pykbroker.tools.client.errors import CommandError, print_notice
@@ -35,8 +38,10 @@ from pykbroker.tools.client.record_files.partitioning import (
     MissingPartition,
     assign_partitions,
 )
+from pykbroker.tools.client.record_files.record_form import RecordForm
 from pykbroker.tools.client.record_writer import RecordWriter
 from pykbroker.tools.client.retention import RetentionCheck, WouldExpire
+from pykbroker.tools.registry.values.schema_ids import check_schema_ids
 
 DUPLICATE_WARNING = "importing again could duplicate them"
 
@@ -45,6 +50,7 @@ DUPLICATE_WARNING = "importing again could duplicate them"
     "pykbroker import orders.jsonl --topic orders",
     "pykbroker import orders.parquet --topic copy --dry-run",
     "pykbroker import customers.csv --topic customers --table --key-column id",
+    "pykbroker import orders.jsonl --topic orders --schema-registry http://127.0.0.1:8081 --reencode",
     "pykbroker import backup/ --topic orders --resume",
     "pykbroker import letters.jsonl --topic orders --append --resume",
     "pykbroker import - --topic orders < orders.jsonl",
@@ -55,8 +61,12 @@ def import_records(
     topic: str = option("NAME", "The topic to write to, which must exist."),
     by_key: bool = flag("Partition the records by key instead of keeping the partitions in the file."),
     partitioner: str | None = PARTITIONER,
-    table: bool = flag("Write each row of a CSV file as a JSON object, whatever its columns are."),
-    key_column: str | None = option("NAME", "The column that has each record's key. It implies --table."),
+    records_as: str = records_as(),
+    table: bool = flag("Short for --records-as table, which --key-column alone also implies."),
+    key_separator: str | None = KEY_SEPARATOR,
+    key_column: str | None = KEY_COLUMN,
+    schemas: SchemaOptions = options(SchemaOptions),
+    reencode: bool = REENCODE,
     key_encoding: str | None = option("", "How the file writes keys. [detected]", choices=ENCODINGS),
     value_encoding: str | None = option("", "How the file writes values. [detected]", choices=ENCODINGS),
     header_encoding: str | None = option(
@@ -80,16 +90,33 @@ def import_records(
         raise CommandError(
             "--resume reads the file twice, so it cannot read standard input or a pipe", exit_code=2
         )
-    is_table = table or key_column is not None
+    if table and records_as not in ("records", "table"):
+        raise CommandError(f"--table contradicts --records-as {records_as}", exit_code=2)
+    is_table = table or (key_column is not None and records_as == "records")
+    form = RecordForm(
+        "table" if is_table else records_as, key_separator, key_column, reencode=reencode, is_option=True
+    )
+    check_form(form)
     given = {"key": key_encoding, "value": value_encoding, "headers": header_encoding}
     encodings = {field: encoding for field, encoding in given.items() if encoding}
-    if is_table and encodings:
-        raise CommandError("--table stores the cells as text, so it takes no encoding", exit_code=2)
-    options = ImportOptions(
-        is_table=is_table, key_column=key_column, encodings=encodings, csv_escape=csv_escape
-    )
-    state = ImportState(options)
+    if form.form != "records" and encodings:
+        raise CommandError(
+            f"{form.spell(form.form)} stores the text of the file, so it takes no encoding", exit_code=2
+        )
+    registry = registry_client(schemas.registry)
+    if reencode and registry is None:
+        raise CommandError("--reencode needs the target's registry; give --schema-registry URL", exit_code=2)
+    if dry_run and (schemas.key_schema or schemas.value_schema):
+        raise CommandError(
+            "--dry-run cannot be used with a schema file, which would be registered", exit_code=2
+        )
+
     writer = RecordWriter(cluster, topic, CODECS.index(compression))
+    state = ImportState(
+        ImportOptions(
+            form, encodings, csv_escape, encoders=schemas.encoders(topic), finds_ids=registry is not None
+        )
+    )
     placer = KeyPlacer(cluster, topic, None if partitioner is None else Placement(partitioner))
     journal = None if is_pipe else JournalFile(cluster, topic, source)
     appending = None
@@ -116,16 +143,21 @@ def import_records(
     def read_chunks(
         is_first_pass: bool, allows_outlines: bool = False, placer: KeyPlacer = placer
     ) -> Iterator[AssignedChunk]:
-        state.allows_outlines = allows_outlines
+        state.allows_outlines = allows_outlines and registry is None
         chunks = assign_partitions(
             read_source(source, topic, state), writer.partitions, by_key, topic, placer.choose_partition
         )
         return check_retention(chunks, retention, topic) if retention and is_first_pass else chunks
 
+    def check_ids() -> None:
+        for warning in check_schema_ids(state.found_ids, registry, "--reencode"):
+            state.notify(warning)
+
     if dry_run:
         counts = Counter[int]()
         for number, chunk in read_chunks(is_first_pass=True):
             counts[number] += 0 if chunk.is_aborted else chunk.count
+        check_ids()
         print_rows([{"partition": number, "records": counts[number]} for number in sorted(counts)], "table")
         print_notice("Nothing was written.")
         return
@@ -134,6 +166,7 @@ def import_records(
     if not is_pipe:
         needs_records = by_key or (retention is not None and retention.limits_size)
         check_file(read_chunks(is_first_pass=True, allows_outlines=not needs_records))
+        check_ids()
     if resume:
         require_prefix(read_chunks(is_first_pass=False), tails, f"topic {topic}", source)
     imported = {number: each.end for number, each in tails.items()}
@@ -145,6 +178,7 @@ def import_records(
         if journal is not None:
             journal.delete()  # That of an earlier --append would mislead --resume.
         write_chunks(writer, chunks, topic, OffsetTracker(None if append else imported))
+    check_ids()  # A pipe or an outline shows its IDs only now.
 
 
 def check_retention(

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import os
 import sys
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 
 from pykbroker.base.installation.collector import rare_collections
 from pykbroker.base.processes.standard_streams import stdin_reader
 from pykbroker.base.text.words import pluralize
 from pykbroker.cli.common.client_options import CLUSTER, Cluster, parse_pairs
 from pykbroker.cli.common.command_tree import command
+from pykbroker.cli.common.form_options import KEY_COLUMN, check_form, records_as
 from pykbroker.cli.common.options import argument, option, options
 from pykbroker.cli.common.progress import Progress
 from pykbroker.cli.records.partitioner_option import PARTITIONER
@@ -19,6 +20,9 @@ from pykbroker.cli.records.schema_options import SchemaOptions
 from pykbroker.tools.client.errors import CommandError, print_notice
 from pykbroker.tools.client.key_placement import BOTH_OPTIONS, KeyPlacer, Placement, UnknownPartitioner
 from pykbroker.tools.client.partitioner import LIBRDKAFKA_PARTITIONERS
+from pykbroker.tools.client.record_files.import_options import ImportOptions
+from pykbroker.tools.client.record_files.import_state import ImportState
+from pykbroker.tools.client.record_files.record_form import RecordForm
 from pykbroker.tools.client.record_sender import ANY_PARTITION, OutgoingRecord, RecordSender
 from pykbroker.tools.client.topic_lookup import require_topics
 from pykbroker.tools.client.topic_requests import auto_create_unless_typo
@@ -30,6 +34,7 @@ CODECS = ("none", "gzip", "snappy", "lz4", "zstd")
     "pykbroker produce orders 'a book'",
     "pykbroker produce orders < orders.txt",
     "echo '42:a book' | pykbroker produce orders --key-separator :",
+    "pykbroker produce orders --records-as array --key-column id < orders.json",
     "pykbroker produce orders 'a book' --key 42 --header source=shop",
     """pykbroker produce orders '{"id": 7}' --schema-registry http://127.0.0.1:8081""",
 )
@@ -39,6 +44,8 @@ def produce(
     values: tuple[str, ...] = argument("[VALUE]..."),
     key: str | None = option("", "The key of all records."),
     key_separator: str | None = option("TEXT", "Separates the key from the value in each line."),
+    records_as: str = records_as(["lines", "array", "file", "table"]),
+    key_column: str | None = KEY_COLUMN,
     headers: tuple[str, ...] = option("--header NAME=VALUE", "A header of all records; may be repeated."),
     null: str | None = option("TEXT", "Write this value as null: a tombstone in a compacted topic."),
     partition: int | None = option("N", "The partition of all records. [chosen by the key]", minimum=0),
@@ -53,8 +60,16 @@ def produce(
             "--key sets one key for all records, and --key-separator reads a key from each line; use only one",
             2,
         )
-    unit = "value" if values else "line"
-    has_keys = key is not None or bool(key_separator)
+    form = RecordForm(records_as, key_separator or None, key_column, is_option=True)
+    check_form(form)
+    if key is not None and key_column is not None:
+        raise CommandError("--key and --key-column both choose the key; use only one", 2)
+    if records_as != "lines" and (values or null is not None):
+        raise CommandError(
+            f"--records-as {records_as} reads standard input, and takes neither VALUE nor --null", 2
+        )
+    unit = "line" if records_as == "lines" and not values else "value"
+    has_keys = key is not None or bool(key_separator) or key_column is not None
     line_format = LineFormat(
         unit,
         None if key is None else os.fsencode(key),
@@ -82,6 +97,10 @@ def produce(
         if values:
             for number, value in enumerate(values, 1):
                 sender.send(number, checked_record(line_format, os.fsencode(value), number, placer), target)
+        elif records_as != "lines":
+            for number, record in enumerate(input_records(topic, form, line_format), 1):
+                sender.send(number, record, target)
+                progress.update(f"{sender.written:,} records")
         else:
             if sys.stdin.isatty():
                 print_notice("Each line becomes a record. Press Ctrl-D to finish.")
@@ -90,6 +109,23 @@ def produce(
                 sender.poll()
                 progress.update(f"{sender.written:,} records")
     print_notice(f"{pluralize(sender.written, 'record')} written to {topic}")
+
+
+def input_records(topic: str, form: RecordForm, line_format: LineFormat) -> Iterator[OutgoingRecord]:
+    """Read standard input as `pykbroker import` does, and add the key and the headers of the options."""
+    from pykbroker.tools.client.record_files.import_source import read_source  # noqa: PLC0415
+
+    encoders = {"key": line_format.serialize_key, "value": line_format.serialize_value}
+    state = ImportState(ImportOptions(form, encoders=lambda _topic, part: encoders[part]))
+    key = line_format.key
+    if key is not None and line_format.serialize_key is not None:
+        try:
+            key = line_format.serialize_key(key)
+        except ValueError as error:
+            raise CommandError(f"--key: {error}") from None
+    for chunk in read_source("-", topic, state):
+        for record in chunk.decode():
+            yield OutgoingRecord(record.key if key is None else key, record.value, line_format.headers)
 
 
 def send_lines(

@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import json
 import os
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import suppress
 from typing import NamedTuple
 
 from pykbroker.base.text.lines import InputLines
 from pykbroker.tools.client.errors import CommandError
+from pykbroker.tools.client.record_files.plain_values import split_key
 from pykbroker.tools.client.record_sender import OutgoingRecord
 
 
@@ -62,23 +61,13 @@ class LineFormat(NamedTuple):
         return OutgoingRecord(key, value, self.headers)
 
     def _split(self, line: bytes, number: int) -> tuple[bytes, bytes]:
-        # A JSON key may itself contain the separator.
-        position = line.find(self.separator, 0 if self.serialize_key is None else json_length(line))
-        if position < 0:
+        parts = split_key(line, self.separator, is_json_key=self.serialize_key is not None)
+        if parts is None:
             where = f"{self.unit} {number}"
             raise CommandError(
                 f"there is no {excerpt(self.separator)!r} between key and value in {where}: '{excerpt(line)}'"
             )
-        return line[:position], line[position + len(self.separator) :]
-
-
-def json_length(line: bytes) -> int:
-    """Return the length in bytes of the JSON value at the start of a line, or 0 if there is none."""
-    with suppress(ValueError, RecursionError):
-        text = line.decode()
-        _, end = json.JSONDecoder().raw_decode(text, len(text) - len(text.lstrip(" ")))
-        return len(text[:end].encode())
-    return 0
+        return parts
 
 
 def excerpt(line: bytes) -> str:

@@ -1,21 +1,19 @@
-"""The options of `pykbroker produce` that choose the schemas of keys and values."""
+"""The options of `produce` and `import` that choose the schemas of keys and values."""
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING
 
 from pykbroker.cli.common.decoded_records import REGISTRY_VARIABLE, registry_client, schema_registry
 from pykbroker.cli.common.options import Options, flag, option
-from pykbroker.tools.client.errors import CommandError
+from pykbroker.tools.client.errors import CommandError, print_notice
+from pykbroker.tools.client.record_files.schema_encoding import Encode, Encoders
 from pykbroker.tools.registry.values.schema_files import SchemaFiles
 from pykbroker.tools.registry.values.serde import Serializer
 
 if TYPE_CHECKING:
     from pykbroker.tools.registry.values.client import RegistryClient
-
-Serialize = Callable[[bytes], bytes]
 
 
 class SchemaOptions(Options):
@@ -34,7 +32,7 @@ class SchemaOptions(Options):
     plain_key: bool = flag("Write keys as text, even if the subject TOPIC-key exists.")
     skip_conditions: bool = flag("Write although a schema has CONDITION rules, which pykbroker cannot check.")
 
-    def serializers(self, topic: str, has_keys: bool) -> tuple[Serialize | None, Serialize | None]:
+    def serializers(self, topic: str, has_keys: bool) -> tuple[Encode | None, Encode | None]:
         """Register the given schemas. Return the serializers of keys and values, or None for plain text."""
         given = [
             f"--{name.replace('_', '-')}"
@@ -62,9 +60,24 @@ class SchemaOptions(Options):
         )
         return keys, self._serializer(source, topic, "value", self.value_schema, self.value_message)
 
+    def encoders(self, topic: str) -> Encoders | None:
+        """Like `serializers`, for a file that may also have bytes. Its values need no subject."""
+        keys, values = self.serializers(topic, has_keys=True)
+        source = registry_client(self.registry)
+        if source is None:
+            return None
+        try:
+            has_value_schema = source.has_subject(f"{topic}-value")
+        except ValueError as error:
+            raise CommandError(str(error)) from None
+        if not has_value_schema:
+            print_notice(f"{source.name} has no subject {topic}-value, so the values are not encoded.")
+        by_part = {"key": keys, "value": values if has_value_schema else None}
+        return lambda _topic, part: by_part[part]
+
     def _serializer(
         self, source: RegistryClient, topic: str, part: str, path: str | None, message_type: str | None
-    ) -> Serialize:
+    ) -> Encode:
         subject, name = f"{topic}-{part}", f"--{part}-schema"
         serializer = partial(
             Serializer, part=part, message_type=message_type, skips_conditions=self.skip_conditions

@@ -19,6 +19,7 @@ if TYPE_CHECKING:
     from pykbroker.testing.client_isolation.wider_fixtures import Snapshot, WiderFixtures
     from pykbroker.testing.clock import TestClock
     from pykbroker.testing.data.broker_lookup import Node
+    from pykbroker.testing.data.initial_state import InitialState
     from pykbroker.testing.fault_injection.faults import Faults
 
 # The errors of a broker that a test has left unusable. The methods named `try_...` ignore them, because they run in hooks,
@@ -114,6 +115,10 @@ class Harness:
             return self._snapshot()
         return None
 
+    def set_initial_state(self, state: InitialState) -> None:
+        """Let every reset restore what the broker has loaded at its startup."""
+        self._fixtures.initial = state
+
     # Fixtures with a wider scope
 
     def begin_fixture(self, name: str, *, uses_broker: bool = False) -> WiderFixture:
@@ -188,7 +193,9 @@ class Harness:
         state = [] if before is None else self._describe_state()
         outcome, removed = self._renew()
         if before is not None and (after := self.try_snapshot()) is not None:
-            self._report.add_lost(before, after, self._fixtures.test)
+            initial = self._fixtures.initial
+            written = {name: max(end - initial.record_count(name), 0) for name, end in before.written.items()}
+            self._report.add_lost(before._replace(written=written), after, self._fixtures.test)
             remaining = set(self._describe_state())
             losses = [each for each in state if each not in remaining]
             losses += describe_losses(before, after)

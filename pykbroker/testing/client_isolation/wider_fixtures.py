@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, NamedTuple, TypeVar
 
 from pykbroker.testing.data import contents
 from pykbroker.testing.data.contents import Topic
+from pykbroker.testing.data.initial_state import InitialState
 from pykbroker.testing.data.reset import Setup, current_acls
 
 if TYPE_CHECKING:
@@ -76,15 +77,17 @@ class WiderFixture:
 
 
 class WiderFixtures:
-    """The active fixtures of one broker, the oldest first, and the name of the latest test."""
+    """The active fixtures of one broker, the oldest first, the broker's initial state, and the latest test's name."""
 
     def __init__(self) -> None:
         self.active: list[WiderFixture] = []
+        self.initial = InitialState()
         self.test = "the setup"
         self._lasting: list[Declaration] = []  # Those from outside of any fixture's setup.
 
     def inherit(self, other: WiderFixtures) -> None:
         self.active = other.active
+        self.initial = other.initial
         self._lasting = other._lasting
 
     def running(self) -> WiderFixture | str:
@@ -142,7 +145,8 @@ class WiderFixtures:
                 declaration.found |= {name: known[name] for name in new}
 
     def apply(self, setup: Setup) -> Setup:
-        """Return `setup` with the declared topics and the changes of all fixtures."""
+        """Return `setup` with the initial and the declared topics, and the changes of all fixtures."""
+        setup = setup._replace(topics={**setup.topics, **self.initial.topics})
         for declaration in self._declarations():
             setup = setup._replace(topics={**setup.topics, **declaration.found})
         for _, before, after in self._changes():

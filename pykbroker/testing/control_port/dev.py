@@ -28,20 +28,22 @@ from pykbroker.config.paths import DataPaths, from_data_dir
 from pykbroker.errors import ConfigError
 from pykbroker.testing.broker import HOST, Broker
 from pykbroker.testing.control_port.control import ControlPort
-from pykbroker.testing.data.record_form import RecordForm
 from pykbroker.testing.kerberos_option import kerberos_security, write_client_files
 from pykbroker.testing.security import Security
+from pykbroker.tools.client.record_files.record_form import RecordForm
 from pykbroker.tools.registry.settings import reject_security_variables
 
 if TYPE_CHECKING:
     from pykbroker.assembly.broker import Broker as Server
     from pykbroker.testing.control_port.broker_pool import BrokerPool
+    from pykbroker.testing.data.startup_data import StartupData
 
     OpenConsole = Callable[[Broker, BrokerPool | None, "ConsoleAccess"], str]
 
 logger = get_logger(__name__)
 
 DEFAULT_PORT = 9092
+DEFAULT_REGISTRY_PORT = 8081
 
 
 class DevBroker(Broker):
@@ -253,16 +255,13 @@ def _start_broker(
     )
 
 
-def read_records_option(
-    values: Sequence[str], form: RecordForm, is_persistent: bool
-) -> Callable[[Broker], None]:
-    """Read the files of --records, and return a function that loads them into a broker. Both raise StartError."""
+def read_records_option(values: Sequence[str], form: RecordForm) -> StartupData | None:
+    """Read the files of --records, if there are any. Raise StartError."""
     if not values:
-        return lambda _: None
-    from pykbroker.testing.data import loading  # noqa: PLC0415
+        return None
+    from pykbroker.testing.data.startup_data import StartupData  # noqa: PLC0415
 
-    topics = loading.read_option(values, SystemClock().now_ms(), form)
-    return lambda broker: loading.load_at_startup(broker, topics, is_persistent)
+    return StartupData(values, SystemClock().now_ms(), form)
 
 
 def run(plan: DevPlan, open_console: OpenConsole) -> int:
@@ -275,9 +274,11 @@ def run(plan: DevPlan, open_console: OpenConsole) -> int:
         StartError: The broker cannot start.
     """
     raise_open_files_limit()
+    data = read_records_option(plan.records, plan.record_form)
+    if data is not None and data.has_schemas and plan.schema_registry is None:
+        plan = plan._replace(schema_registry=str(0 if plan.port == 0 else DEFAULT_REGISTRY_PORT))
     settings = settings_of(plan)
     paths = data_paths(plan)
-    load_records = read_records_option(plan.records, plan.record_form, is_persistent=paths is not None)
     if paths is None:
         drop_root()
     else:
@@ -291,14 +292,17 @@ def run(plan: DevPlan, open_console: OpenConsole) -> int:
         security = Security() if plan.kerberos is None else kerberos_security(plan.kerberos, settings)
         broker = _start_broker(plan, settings, security, paths)
         stack.callback(broker.stop)  # The end of a `with` block would warn about unused faults.
-        load_records(broker)
-        broker.report_loaded()
         pool = None
         endpoints = ""
         if plan.schema_registry is not None:
             host, port = parse_host_port(plan.schema_registry, host=LOCALHOST)
             broker.open_schema_registry(port, host or LOCALHOST)
             endpoints = f"; schema registry at {broker.schema_registry_url}"
+        if data is not None:
+            data.load(
+                broker, broker._registry_client() if broker.has_schema_registry else None, paths is not None
+            )
+        broker.report_loaded()
         if plan.control is not None:
             host, port = parse_host_port(plan.control, host=LOCALHOST)
             control = stack.enter_context(ControlPort(broker, port, host))

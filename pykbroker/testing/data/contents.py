@@ -21,7 +21,7 @@ from pykbroker.core.transactions.states import DECIDED, IDLE
 from pykbroker.errors import ApiError
 from pykbroker.log.batches.validate import AppendOrigin
 from pykbroker.server.partitions.partition_reads import READ_COMMITTED, READ_UNCOMMITTED, PartitionRead
-from pykbroker.testing.data.record_form import check_partitioner
+from pykbroker.tools.client.record_files.record_form import check_partitioner
 from wire.errors import ErrorCode
 from wire.records.batch import iterate_batches
 from wire.records.compression import MAX_LIMIT

@@ -15,9 +15,9 @@ from pykbroker.testing.data import contents
 from pykbroker.testing.data.broker_lookup import DEFAULT_TIMEOUT_S, Node, NotYet
 from pykbroker.testing.data.contents import Data, Headers, StoredRecord, existing_names
 from pykbroker.testing.data.ended_transactions import EndedTransactions
-from pykbroker.testing.data.record_form import RecordForm
 from pykbroker.testing.data.topic_methods import TopicMethods
 from pykbroker.tools.client.partitioner import partition_for_key
+from pykbroker.tools.client.record_files.record_form import RecordForm
 from wire.errors import ErrorCode
 
 if TYPE_CHECKING:
@@ -120,10 +120,14 @@ class RecordMethods(TopicMethods):
         topic: str,
         path: str | os.PathLike[str],
         *,
-        form: Literal["records", "lines", "table"] = "records",
+        form: Literal["records", "lines", "array", "file", "table"] = "records",
         key_separator: str | None = None,
         key_column: str | None = None,
         partitioner: Literal["murmur2", "crc32"] = "murmur2",
+        encoded: bool = False,
+        schema: str | os.PathLike[str] | None = None,
+        key_schema: str | os.PathLike[str] | None = None,
+        reencode: bool = False,
     ) -> int:
         """Append the records of a file, wait until they are committed, and return their number.
 
@@ -133,25 +137,32 @@ class RecordMethods(TopicMethods):
 
         Args:
             form: "records" is anything that `pykbroker import` reads, such as lines of
-                `{"key": "42", "value": {"id": 42}}`. With "lines", each line that is not blank is a value. With "table",
-                each row of a CSV file becomes a JSON object.
+                `{"key": "42", "value": {"id": 42}}`. With "lines", each line that is not blank is a value. With "array",
+                each element of a JSON array is one, and with "file" the whole file. With "table", each row of a CSV file
+                becomes a JSON object.
             key_separator: With "lines": separates the key from the value.
-            key_column: With "table": the column that has each record's key.
+            key_column: With "table" or "array": the column or field that has each record's key.
             partitioner: Chooses the partition of a record that has a key and names no partition, as in `produce`.
+            encoded, schema, key_schema: Encode the file's JSON with schemas, as in `produce`. Base64 is stored as it is.
+            reencode: Encode `decoded_key` and `decoded_value` of an export, instead of keeping its bytes with the schema
+                IDs of another registry. It implies `encoded`.
         """
         __tracebackhide__ = True
         from pykbroker.testing.data import loading  # noqa: PLC0415
         from pykbroker.tools.client.errors import CommandError  # noqa: PLC0415
 
-        record_form = RecordForm(form, key_separator, key_column, partitioner)
+        record_form = RecordForm(form, key_separator, key_column, partitioner, reencode)
         record_form.check()
-        now_ms = self._router.running()[0].server.clock.now_ms()
+        encodes_values = encoded or reencode or schema is not None
+        encoders = None
+        if encodes_values or key_schema is not None:
+            from pykbroker.testing.data.encoded import file_encoders  # noqa: PLC0415
+
+            encoders = file_encoders(self._registry_client(), topic, encodes_values, schema, key_schema)
         try:
-            records = loading.read_records(topic, [os.fspath(path)], now_ms, record_form)
-            loading.write_records(self, records)
+            return loading.load_file(self, topic, os.fspath(path), record_form, encoders)
         except CommandError as error:
             raise ValueError(str(error)) from None
-        return records.size
 
     def _leader(self, topic: str, partition: int) -> Node:
         """Wait until a partition has a leader that accepts records, and return it."""

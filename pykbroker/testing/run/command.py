@@ -27,13 +27,13 @@ from pykbroker.testing.control_port.dev import (
     read_environment,
     read_records_option,
 )
-from pykbroker.testing.data.record_form import RecordForm
 from pykbroker.testing.docker.containers.spec import HOST, StackSpec, spec_of_options
 from pykbroker.testing.docker.stack.running import Stack
 from pykbroker.testing.docker.stack.setup import run_setup
 from pykbroker.testing.kerberos_option import kerberos_security, write_client_files
 from pykbroker.testing.run.application_variables import application_variables
 from pykbroker.testing.security import Security
+from pykbroker.tools.client.record_files.record_form import RecordForm
 from pykbroker.tools.registry.settings import reject_security_variables
 
 if TYPE_CHECKING:
@@ -102,11 +102,11 @@ def run(plan: RunPlan) -> int:
         return _run_with_docker(plan)
     compose = _compose_plan(plan) if plan.compose_files else None
     spec, security = (compose.spec, Security()) if compose else _options_spec(plan)
+    data = read_records_option(plan.records, plan.record_form)
     if plan.schema_registry is not None:
         spec.clusters[0].add_registry(plan.schema_registry)
-    load_records = read_records_option(
-        plan.records, plan.record_form, is_persistent=plan.data_dir is not None
-    )
+    elif data is not None and data.has_schemas and not spec.clusters[0].registries:
+        spec.clusters[0].add_registry(0)
     with ExitStack() as cleanup:
         cleanup.callback(security.hold_environment())
         data_dir = None
@@ -121,12 +121,17 @@ def run(plan: RunPlan) -> int:
         if compose is not None:
             run_setup(compose, stack)
         first_broker = stack.brokers[spec.clusters[0].brokers[0].name]
-        load_records(first_broker)
         variables = dict.fromkeys((*BOOTSTRAP_VARIABLES, *plan.exports), stack.bootstrap_servers)
         if stack.registry_urls:
             variables[REGISTRY_VARIABLE] = stack.registry_urls.get("") or next(
                 iter(stack.registry_urls.values())
             )
+        if data is not None:
+            from pykbroker.tools.registry.values.client import RegistryClient  # noqa: PLC0415
+
+            registry = RegistryClient(variables[REGISTRY_VARIABLE]) if spec.clusters[0].registries else None
+            data.load(first_broker, registry, is_persistent=data_dir is not None)
+            stack.forget_activity()
         if security.uses_kerberos:
             exported, script = write_client_files(security, stack.bootstrap_servers)
             variables |= exported

@@ -8,8 +8,9 @@ from confluent_kafka import Producer
 from pykbroker.base.machine.clock import SystemClock
 from pykbroker.errors import ApiError, StartError
 from pykbroker.testing import Broker
-from pykbroker.testing.data.loading import load_at_startup, read_option
-from pykbroker.testing.data.record_form import RecordForm
+from pykbroker.testing.data.initial_state import InitialState
+from pykbroker.testing.data.startup_data import StartupData
+from pykbroker.tools.client.record_files.record_form import RecordForm
 from tests.programs.dumps.topics import SAMPLES
 from tests.support.cli.fixtures import broker, module_broker, run, run_plain
 from wire.records.json_lines import to_json_line
@@ -31,7 +32,8 @@ def values(broker, topic="orders"):
 
 
 def load_option(broker, *options, is_persistent=False):
-    load_at_startup(broker, read_option([*map(str, options)], SystemClock().now_ms(), OPTION), is_persistent)
+    StartupData([*map(str, options)], SystemClock().now_ms(), OPTION).load(broker, None, is_persistent)
+    broker.harness.set_initial_state(InitialState())  # The module shares the broker.
 
 
 def test_topic_gets_the_partitions_that_the_file_needs(broker, tmp_path):
@@ -116,7 +118,8 @@ def test_folder_loads_each_file_into_the_topic_of_its_name(broker, tmp_path, cap
     assert [*broker.topics] == ["jobs", "orders.v1", "stock"]
     assert (values(broker, "orders.v1"), len(values(broker, "jobs"))) == ([b"a"], 5)
     assert values(broker, "stock") == [b"4", b"5", b"5"]
-    assert not capsys.readouterr().err
+    notices = capsys.readouterr().err.splitlines()
+    assert [each for each in notices if not each.startswith("Topic jobs gets retention.ms=-1")] == []
 
 
 def test_folder_with_an_unreadable_file_loads_nothing(broker, tmp_path):
@@ -177,7 +180,7 @@ def test_bad_option_stops_the_startup(tmp_path, monkeypatch, option, reason, exi
     (tmp_path / "data.bin").write_text("")
     (tmp_path / "empty").mkdir()
     with pytest.raises(StartError, match=reason) as raised:
-        read_option([option], 0, OPTION)
+        StartupData([option], 0, OPTION)
     assert raised.value.exit_code == exit_code
 
 
@@ -220,7 +223,7 @@ def test_given_topic_takes_the_records_of_only_one_other(broker, tmp_path):
 )
 def test_bad_topic_in_a_file_stops_the_startup(tmp_path, topic, reason):
     with pytest.raises(StartError, match=reason):
-        read_option([str(write(tmp_path / "a.jsonl", {"topic": topic, "value": "a"}))], 0, OPTION)
+        StartupData([str(write(tmp_path / "a.jsonl", {"topic": topic, "value": "a"}))], 0, OPTION)
 
 
 @pytest.mark.parametrize("layout", ["%s\n%s\n", "%s\n\n%s\n", "[\n%s,\n%s\n]"])

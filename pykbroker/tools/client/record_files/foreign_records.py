@@ -104,7 +104,9 @@ def normalize_record(document: Mapping[str, Any]) -> dict[str, Any]:
         if canonical_field(name) in fields:
             raise ValueError(f"it has the field {canonical_field(name)} twice, the second time as {name!r}")
         if not is_ignored_field(name):
-            fields[canonical_field(name)] = float(value) if isinstance(value, JsonNumber) else value
+            # A schema needs all digits of a key or a value.
+            is_rounded = isinstance(value, JsonNumber) and canonical_field(name) not in ("key", "value")
+            fields[canonical_field(name)] = float(value) if is_rounded else value
     if "value" not in fields and not is_from_topic(fields):
         raise NotARecord('this is not a record; expected an object such as {"key": "42", "value": "a book"}')
     for name in INTEGER_FIELDS:
@@ -172,7 +174,9 @@ def with_json_as_text(fields: dict[str, Any]) -> dict[str, Any]:
     """Replace a key or a value that is nested JSON with its text. Raise ValueError."""
     for name in ("key", "value"):
         value = fields.get(name)
-        if is_nested_json(value):
+        if isinstance(value, JsonNumber):
+            fields[name] = float(value)
+        elif is_nested_json(value):
             try:
                 fields[name] = json_text(value)
             except RecursionError:

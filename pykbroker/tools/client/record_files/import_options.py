@@ -7,6 +7,10 @@ from dataclasses import dataclass, field
 
 from pykbroker.base.machine.clock import SystemClock
 from pykbroker.tools.client.errors import CommandError
+from pykbroker.tools.client.record_files.record_form import RecordForm
+from pykbroker.tools.client.record_files.schema_encoding import Encoders
+
+DEFAULT_FORM = RecordForm(is_option=True)
 
 
 @dataclass(frozen=True)
@@ -14,24 +18,25 @@ class ImportOptions:
     """The options of one import.
 
     Attributes:
-        is_lines: Each line is a value. With `key_separator`, it begins with the key and that separator.
         encodings: The encoding of "key", "value" and "headers" (byte_encodings.py), if the user has chosen it.
         csv_escape: The character that escapes a quote in CSV, if the user has chosen it.
         now_ms: The timestamp of records that have none.
         keeps_topics: Each chunk gets the topic that its records name, so a file may have several.
-        lines_hint, table_hint: What an error recommends for a file of plain lines, and for a table.
+        encoders: Gives the schemas, if there are any.
+        finds_ids: Look for schema IDs in all records, and not only in those that an export has decoded.
     """
 
-    is_table: bool = False
-    key_column: str | None = None
-    is_lines: bool = False
-    key_separator: str | None = None
+    form: RecordForm = DEFAULT_FORM
     encodings: Mapping[str, str] = field(default_factory=dict)
     csv_escape: str | None = None
     now_ms: int = field(default_factory=lambda: SystemClock().now_ms())
     keeps_topics: bool = False
-    lines_hint: str = "`pykbroker produce` writes each line as a record"
-    table_hint: str = "--table writes each row of a table as a JSON object"
+    encoders: Encoders | None = None
+    finds_ids: bool = False
+
+    @property
+    def is_table(self) -> bool:
+        return self.form.form == "table"
 
     def require_csv(self, name: str, kind: str) -> None:
         if self.is_table:
@@ -40,8 +45,10 @@ class ImportOptions:
     def require_text(self, name: str, kind: str) -> None:
         """Raise CommandError if an option for text was given for a binary format."""
         self.require_csv(name, kind)
-        if self.is_lines:
-            raise CommandError(f"{name}: it is {kind}, which has no lines", exit_code=2)
+        if self.form.form != "records":
+            raise CommandError(
+                f"{name}: it is {kind}, which {self.form.spell(self.form.form)} cannot read", exit_code=2
+            )
         if self.encodings or self.csv_escape:
             raise CommandError(
                 f"{name}: it is {kind}, but encodings and --csv-escape apply only to text", exit_code=2

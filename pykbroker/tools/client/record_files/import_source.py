@@ -9,7 +9,7 @@ from collections import deque
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from io import BufferedReader
-from itertools import chain, dropwhile
+from itertools import chain, dropwhile, islice
 from json import loads
 from typing import Any, NamedTuple, cast
 
@@ -29,10 +29,10 @@ from pykbroker.tools.client.record_files.csv_records import (
 from pykbroker.tools.client.record_files.csv_rows import SEPARATOR_LINE, find_table_header, read_table
 from pykbroker.tools.client.record_files.export_documents import convert_export, outline_export
 from pykbroker.tools.client.record_files.foreign_records import SPARK_FIELD, JsonNumber, kcat_record
-from pykbroker.tools.client.record_files.import_options import ImportOptions
 from pykbroker.tools.client.record_files.import_state import ImportState
 from pykbroker.tools.client.record_files.json_keys import keep_key_text
 from pykbroker.tools.client.record_files.parquet_file import read_parquet
+from pykbroker.tools.client.record_files.plain_values import element_records, file_record, line_record
 from pykbroker.tools.client.record_files.record_documents import NumberedValue, convert_documents
 from pykbroker.tools.client.record_files.segment_files import read_segments
 from wire.records.record import Record
@@ -80,7 +80,10 @@ def read_source(path: str, topic: str, state: ImportState) -> Iterator[RecordChu
     likely to be a dump of only the keys. So such tombstones are held back until a value has appeared.
     """
     held: list[RecordChunk] = []
+    state.topic = topic
     for chunk in read_path(path, topic, state):
+        if state.options.finds_ids and not chunk.is_aborted:
+            state.found_ids.add_records(chunk.topic or topic, chunk.decode())
         held.append(chunk)
         if state.has_value or state.omitted_value is None:
             yield from held
@@ -127,12 +130,15 @@ def read_records_file(
     file: BufferedReader, path: str, topic: str, state: ImportState
 ) -> Iterator[RecordChunk]:
     """Read Parquet, JSON or CSV from an open file."""
+    name = "standard input" if path == "-" else path
+    if state.options.form.form == "file":
+        yield from read_whole_file(file, name, state)
+        return
     head = file.peek(READ_BYTES)
     if head.startswith(PARQUET_MAGIC) and path != "-":
         state.options.require_text(path, "Parquet")
         yield from read_parquet(path, state)
         return
-    name = "standard input" if path == "-" else path
     for magic, tool in DECOMPRESSORS.items():
         if head.startswith(magic):
             hint = f"`{tool} {quote_argument(path)} | pykbroker import - --topic {topic}` reads it"
@@ -140,15 +146,14 @@ def read_records_file(
     for magic, reason in UNSUPPORTED_FORMATS.items():
         if head.startswith(magic):
             raise CommandError(f"{name}: {reason}")
-    if state.options.is_lines:
-        yield from read_value_lines(file, name, state.options)
-        return
-    if EXPORT_MARKER not in head and file.seekable():
+    read = {"lines": read_value_lines, "array": read_elements}.get(state.options.form.form, read_text)
+    is_plain_export = read is read_text and EXPORT_MARKER in head and state.options.encoders is None
+    if not is_plain_export and file.seekable():
         position = file.tell()  # A script may already have read the first lines of standard input.
-        for _ in read_text(file, name, state):
+        for _ in read(file, name, state):
             pass  # Validate a file from another tool before any of it is written.
         file.seek(position)
-    yield from read_text(file, name, state)
+    yield from read(file, name, state)
 
 
 def read_text(file: BufferedReader, name: str, state: ImportState) -> Iterator[RecordChunk]:
@@ -159,14 +164,16 @@ def read_text(file: BufferedReader, name: str, state: ImportState) -> Iterator[R
         blocks = chain([first], blocks)
         if first.lines and JSON_START.match(first.lines[0]):
             state.options.require_csv(name, "JSON")
+        state.fitting_form = "lines"
         if not first.lines or is_json_lines(first.lines[0]):
             for block in blocks:
                 yield from line_chunks(block, name, state)
             return
         begin = first.number
         line = first.lines[0]
-        texts = decode_lines(chain.from_iterable(enumerate(each.lines, each.number) for each in blocks))
+        texts = block_texts(blocks)
         if line.lstrip()[:1] in (b"{", b"[") and not state.options.is_table:
+            state.fitting_form = form_of_json(first.lines)
             documents = parse_json_stream(texts, MAX_LINE_BYTES, begin, JsonNumber, keep_key_text)
             origin = Origin.JSON
         else:
@@ -176,24 +183,63 @@ def read_text(file: BufferedReader, name: str, state: ImportState) -> Iterator[R
         raise CommandError(f"{name}, {error}") from None
 
 
-def read_value_lines(file: BufferedReader, name: str, options: ImportOptions) -> Iterator[RecordChunk]:
+def block_texts(blocks: Iterable[Block]) -> Iterator[str]:
+    return decode_lines(chain.from_iterable(enumerate(each.lines, each.number) for each in blocks))
+
+
+def form_of_json(lines: Sequence[bytes]) -> str:
+    """Return the form that reads JSON with these first lines as values. It is not JSON Lines of objects."""
+    filled = [line for line in lines if line.strip(BLANK)]
+    if len(filled) > 1 and is_json(filled[0]):
+        return "lines"
+    is_one_object = filled[0].lstrip().startswith(b"{") and is_json(b"\n".join(filled))
+    return "file" if is_one_object else "array"
+
+
+def is_json(text: bytes) -> bool:
+    try:
+        loads(text)
+    except (ValueError, RecursionError):
+        return False
+    return True
+
+
+def read_value_lines(file: BufferedReader, name: str, state: ImportState) -> Iterator[RecordChunk]:
     """Read each line that is not blank as a value, after an optional key and its separator."""
-    separator = None if options.key_separator is None else options.key_separator.encode()
     for block in numbered_blocks(InputLines(lambda _: file.read1(READ_BYTES), MAX_LINE_BYTES)):
         records = []
         for number, line in enumerate(block.lines, block.number):
-            if not line.strip(BLANK):
-                continue
-            if separator is None:
-                records.append(Record(-1, options.now_ms, None, line))
-                continue
-            key, found, value = line.partition(separator)
-            if not found:
-                raise CommandError(
-                    f"{name}, line {number}: there is no {options.key_separator!r} between key and value"
-                )
-            records.append(Record(-1, options.now_ms, key, value))
-        yield from ordered_chunks(((None, record) for record in records), ())
+            try:
+                if line.strip(BLANK):
+                    records.append(line_record(line, state))
+            except ValueError as error:
+                raise CommandError(f"{name}, line {number}: {error}") from None
+        yield from unplaced_chunks(records)
+
+
+def read_elements(file: BufferedReader, name: str, state: ImportState) -> Iterator[RecordChunk]:
+    blocks = numbered_blocks(InputLines(lambda _: file.read1(READ_BYTES), MAX_LINE_BYTES))
+    try:
+        first = next(blocks, Block(1, []))
+        records = element_records(block_texts(chain([first], blocks)), MAX_LINE_BYTES, first.number, state)
+        while part := [*islice(records, RECORDS_PER_CHUNK)]:
+            yield from unplaced_chunks(part)
+    except ValueError as error:
+        raise CommandError(f"{name}, {error}") from None
+
+
+def read_whole_file(file: BufferedReader, name: str, state: ImportState) -> Iterator[RecordChunk]:
+    data = file.read(MAX_LINE_BYTES + 1)
+    if len(data) > MAX_LINE_BYTES:
+        raise CommandError(f"{name}: it is too long for one record")
+    try:
+        return unplaced_chunks([file_record(data, state)])
+    except ValueError as error:
+        raise CommandError(f"{name}: {error}") from None
+
+
+def unplaced_chunks(records: Iterable[Record]) -> Iterator[RecordChunk]:
+    return ordered_chunks(((None, record) for record in records), ())
 
 
 def numbered_blocks(lines: InputLines) -> Iterator[Block]:
@@ -226,7 +272,7 @@ def csv_documents(
     if table is None and state.options.is_table:
         raise ValueError(f"line {begin}: no header with the names of the columns follows")
     if table is None:
-        alternatives = f"{state.options.table_hint}, and {state.options.lines_hint}"
+        alternatives = f"{state.options.form.recommend('table')}, and {state.options.form.recommend('lines')}"
         if re.search(rb"\w *[\"']?[,;\t|]", first) or SEPARATOR_LINE.match(first.decode(errors="replace")):
             raise ValueError(f"line {begin}: this is CSV without a `value` column; {alternatives}")
         raise ValueError(
@@ -242,7 +288,7 @@ def csv_documents(
         table = table._replace(rows=without_doubled_backslashes(table.rows))
     if state.options.is_table:
         state.encodings = {"key": TEXT, "value": TEXT}
-        return table_documents(table, state.options.key_column), Origin.CSV
+        return table_documents(table, state.options.form.key_column), Origin.CSV
     return record_documents(table), Origin.SPARK_CSV if is_from_spark else Origin.CSV
 
 
@@ -265,7 +311,7 @@ def line_chunks(block: Block, name: str, state: ImportState) -> Iterator[RecordC
     converted = outline_export(block.lines) if state.allows_outlines else None
     if converted is None:
         documents = parse_as_array(block.lines)
-    if documents is not None and not state.encodings:
+    if documents is not None and not state.encodings and state.options.encoders is None:
         converted = convert_export(documents)
     if converted is not None and state.options.keeps_topics and len(converted[0]) > 1:
         converted = None  # Its chunks mix the topics.

@@ -7,6 +7,7 @@ from collections.abc import Iterable
 from pykbroker.base.text.words import join_first
 from pykbroker.tools.client.errors import CommandError, print_notice
 from pykbroker.tools.client.record_files.import_options import ImportOptions
+from pykbroker.tools.client.record_files.schema_encoding import Encode, FoundIds
 
 
 class MixedTopics(CommandError):
@@ -22,6 +23,8 @@ class ImportState:
         allows_outlines: The current pass needs only the partitions, the counts and the oldest timestamps.
         has_value: A record with a field `value` has been read.
         omitted_value: Where the first record without that field is.
+        topic: The target of the records that do not keep a topic of their own.
+        fitting_form: What an error recommends if the documents of the current file are not records.
     """
 
     def __init__(self, options: ImportOptions) -> None:
@@ -31,8 +34,20 @@ class ImportState:
         self.allows_outlines = False
         self.has_value = False
         self.omitted_value: str | None = None
+        self.topic = ""
+        self.fitting_form = "lines"
+        self.found_ids = FoundIds()
         self._topics: set[str] = set()
         self._notices: set[str] = set()
+
+    @property
+    def form_hint(self) -> str:
+        return self.options.form.recommend(self.fitting_form)
+
+    def encoder(self, part: str, topic: str | None = None) -> Encode | None:
+        """Return the encoder of "key" or "value", or None if that part has no schema."""
+        encoders = self.options.encoders
+        return None if encoders is None else encoders(topic or self.topic, part)
 
     def require_one_topic(self, name: str, topics: Iterable[object]) -> None:
         """Raise MixedTopics unless these values of the field `topic` and all earlier ones are the same name, or absent."""

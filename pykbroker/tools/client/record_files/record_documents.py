@@ -18,13 +18,16 @@ from pykbroker.tools.client.record_files.foreign_records import (
     NotARecord,
     is_export,
     is_from_topic,
+    is_nested_json,
+    json_text,
     normalize_record,
     rows_of_columns,
     with_json_as_text,
 )
 from pykbroker.tools.client.record_files.import_options import ImportOptions
 from pykbroker.tools.client.record_files.import_state import ImportState
-from wire.records.json_lines import KNOWN_FIELDS, record_from_json, to_json_value
+from pykbroker.tools.client.record_files.schema_encoding import PARTS, Encoded, encode_string, encode_text
+from wire.records.json_lines import KNOWN_FIELDS, bytes_of, record_from_json, to_json_value
 from wire.records.record import Record
 
 NumberedValue = tuple[int, Any]
@@ -59,7 +62,7 @@ def convert_documents(
             if not isinstance(value, dict) or is_export(value):
                 documents.append(Document(line, value, None))
             else:
-                documents += normalized(line, value, origin, state.options)
+                documents += normalized(line, value, origin, state)
     except LineError as error:
         failure = error
     state.require_one_topic(
@@ -92,7 +95,7 @@ def kept_topic(document: Document, options: ImportOptions) -> str | None:
         raise LineError(document.line, error) from None
 
 
-def normalized(line: int, value: dict[str, Any], origin: Origin, options: ImportOptions) -> list[Document]:
+def normalized(line: int, value: dict[str, Any], origin: Origin, state: ImportState) -> list[Document]:
     """Return the record in another tool's document, or all records in pandas' object of columns. Raise LineError."""
     if origin is Origin.JSON and type(value.get(SPARK_FIELD)) is int:
         origin = Origin.SPARK_JSON
@@ -103,7 +106,7 @@ def normalized(line: int, value: dict[str, Any], origin: Origin, options: Import
     try:
         return [Document(line, normalize_record(row), origin) for row in rows_of_columns(value) or [value]]
     except NotARecord as error:
-        raise LineError(line, f"{error}; {options.lines_hint}") from None
+        raise LineError(line, f"{error}; {state.form_hint}") from None
     except ValueError as error:
         raise LineError(line, error) from None
 
@@ -145,6 +148,7 @@ def text_cells(document: Document, field: str) -> list[str]:
 def to_record(document: Document, name: str, state: ImportState) -> tuple[int | None, Record, bool]:
     """Return what `record_from_json` does. Raise LineError."""
     fields = document.fields
+    encoded: dict[str, Encoded] = {}
     try:
         if isinstance(fields, dict):
             if "value" in fields:
@@ -154,13 +158,76 @@ def to_record(document: Document, name: str, state: ImportState) -> tuple[int | 
                 fields["value"] = None
             if state.encodings or document.origin is not None:
                 decode_fields(document, state)
-            fields = with_json_as_text(fields)
-        return record_from_json(fields, state.options.now_ms)
+            encoded = encode_parts(document, state)
+            fields = with_json_as_text(fields | dict.fromkeys(encoded) if encoded else fields)
+        partition, record, is_append_time = record_from_json(fields, state.options.now_ms)
+        return partition, with_encoded(record, encoded) if encoded else record, is_append_time
     except ValueError as error:
         is_record = isinstance(fields, dict) and KNOWN_FIELDS.issuperset(fields)
-        raise LineError(
-            document.line, error if is_record else f"{error}; {state.options.lines_hint}"
-        ) from None
+        raise LineError(document.line, error if is_record else f"{error}; {state.form_hint}") from None
+
+
+def encode_parts(document: Document, state: ImportState) -> dict[str, Encoded]:
+    """Return those of "key" and "value" that a schema encodes. Raise ValueError."""
+    fields = document.fields
+    has_decoded = "decoded_key" in fields or "decoded_value" in fields
+    if not has_decoded and state.options.encoders is None:
+        return {}
+
+    topic = state.options.kept_topic(fields.get("topic")) or state.topic
+    encode_part = encode_exported if has_decoded or is_from_topic(fields) else encode_typed
+    try:
+        parts = {part: encode_part(document, topic, part, state) for part in PARTS}
+    except RecursionError:
+        raise ValueError("it is nested too deeply") from None
+    return {part: data for part, data in parts.items() if data is not None}
+
+
+def encode_exported(document: Document, topic: str, part: str, state: ImportState) -> Encoded | None:
+    """A record from a topic keeps its bytes, unless the user has asked to encode its decoded form."""
+    cell = document.fields.get(part)
+    encode = state.encoder(part, topic)
+    if f"decoded_{part}" not in document.fields:
+        is_readable = is_nested_json(cell) or (isinstance(cell, str) and not cell.startswith("\0"))
+        if encode is not None and is_readable:
+            state.notify(
+                f"Warning: {topic} gets {part}s without its schema, because a record with an offset keeps its bytes;"
+                " remove the field `offset` to encode them."
+            )
+        return None
+
+    decoded = json_text(document.fields[f"decoded_{part}"])
+    if not state.options.form.reencode:
+        state.found_ids.add(topic, part, None if is_nested_json(cell) else bytes_of(cell, part), decoded)
+        return None
+    if encode is None:
+        raise ValueError(f"decoded_{part} cannot be encoded, because there is no schema for {topic}-{part}")
+    return Encoded(encode(decoded.encode()))
+
+
+def encode_typed(document: Document, topic: str, part: str, state: ImportState) -> Encoded | None:
+    """Encode what a person has written, unless it is null or bytes."""
+    cell = document.fields.get(part)
+    encode = state.encoder(part, topic)
+    if encode is None or cell is None:
+        return None
+    if not isinstance(cell, str):
+        is_base64 = isinstance(cell, dict) and not is_nested_json(cell)
+        return None if is_base64 else Encoded(encode(json_text(cell).encode()))
+    if cell.startswith("\0") or state.encodings.get(part) in DECODERS:
+        return None
+    is_csv = document.origin in (Origin.CSV, Origin.SPARK_CSV)
+    return encode_text(encode, cell.encode()) if is_csv else encode_string(encode, cell)
+
+
+def with_encoded(record: Record, encoded: dict[str, Encoded]) -> Record:
+    """Replace parts of a record. A header that names their earlier schema would override the new ID, so it is dropped."""
+    obsolete = [f"__{part}_schema_id" for part in encoded]
+    return record._replace(
+        key=encoded.get("key", record.key),
+        value=encoded.get("value", record.value),
+        headers=tuple(header for header in record.headers if header[0] not in obsolete),
+    )
 
 
 def decode_fields(document: Document, state: ImportState) -> None:

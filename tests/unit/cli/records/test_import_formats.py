@@ -15,6 +15,7 @@ from pykbroker.testing import Broker
 from pykbroker.tools.client.record_files.import_options import ImportOptions
 from pykbroker.tools.client.record_files.import_source import read_records_file
 from pykbroker.tools.client.record_files.import_state import ImportState
+from pykbroker.tools.client.record_files.record_form import RecordForm
 from tests.support.cli.fixtures import Run
 from tests.support.seeds import seeded_random
 
@@ -209,7 +210,7 @@ def test_generated_tables_survive_a_round_trip_through_the_csv_module() -> None:
         writer.writeheader()
         writer.writerows(rows)
         file = io.BufferedReader(io.BytesIO(text.getvalue().encode()))
-        chunks = read_records_file(file, "-", "orders", ImportState(ImportOptions(is_table=True)))
+        chunks = read_records_file(file, "-", "orders", ImportState(ImportOptions(RecordForm("table"))))
         values = [record.value for chunk in chunks for record in chunk.decode()]
         assert [json.loads(value or "") for value in values] == rows, seed
 
@@ -242,7 +243,7 @@ def test_exported_timestamps_are_not_reinterpreted(import_file: Any) -> None:
     ("text", "expected"),
     [
         ("id,name\n42,a\n", "line 1: this is CSV without a `value` column"),
-        ("id,kind\n1,value\n2,a\n", "--table writes each row"),
+        ("id,kind\n1,value\n2,a\n", "`--records-as table` loads each row"),
         ("a list\nvalue\nmore\n", "this is plain text"),
         ("key,value\n42,\n", "line 2: its value is empty, which could be an empty string"),
         ("key,value\n42,a,b\n", "line 2: it has 3 fields, but the header has 2"),
@@ -252,7 +253,7 @@ def test_exported_timestamps_are_not_reinterpreted(import_file: Any) -> None:
         ('{"value": 42}', 'value is the number 42; write "42" for the text, or'),
         ('{"key": 42, "value": "a"}', "key is the number 42"),
         ('{"value": true}', "write nested JSON as a string"),
-        ('{"id": 1}', "`pykbroker produce` writes each line as a record"),
+        ('{"id": 1}', "`--records-as lines` loads each line as a value"),
         ('{"value": "a", "timestamp": "01/02/2026"}', "it could mean 2026-02-01 or 2026-01-02"),
         ('{"value": "a", "payload": "b"}', "it has the field value twice"),
         ('{"value": "a", "headers": ["a"]}', "its headers are not a list"),

@@ -1,4 +1,4 @@
-"""How `load` and the option --records read a file, and how keys choose their partitions."""
+"""How `produce`, `import`, --records and `load` read a file, and how keys choose their partitions."""
 
 from __future__ import annotations
 
@@ -6,7 +6,13 @@ from typing import NamedTuple
 
 from pykbroker.tools.client.partitioner import PARTITIONERS
 
-FORMS = ("records", "lines", "table")
+FORMS = {
+    "records": "loads objects with the field `value`",
+    "lines": "loads each line as a value",
+    "array": "loads each element of a JSON array, or each JSON document, as a value",
+    "file": "loads the whole file as one value",
+    "table": "loads each row of a table as a JSON object",
+}
 
 
 class RecordForm(NamedTuple):
@@ -16,11 +22,19 @@ class RecordForm(NamedTuple):
     key_separator: str | None = None
     key_column: str | None = None
     partitioner: str = "murmur2"
+    reencode: bool = False
     is_option: bool = False
 
     def spell(self, form: str) -> str:
         """Return how the user selects a form."""
         return f"`--records-as {form}`" if self.is_option else f'form="{form}"'
+
+    def recommend(self, form: str) -> str:
+        return f"{self.spell(form)} {FORMS[form]}"
+
+    @property
+    def reencode_option(self) -> str:
+        return "--reencode" if self.is_option else "reencode=True"
 
     def check(self) -> None:
         """Raise ValueError if the arguments do not fit together."""
@@ -31,8 +45,10 @@ class RecordForm(NamedTuple):
             raise ValueError("the key separator is empty")
         if self.key_separator is not None and self.form != "lines":
             raise ValueError(f"a key separator needs {self.spell('lines')}")
-        if self.key_column is not None and self.form != "table":
-            raise ValueError(f"a key column needs {self.spell('table')}")
+        if self.key_column is not None and self.form not in ("table", "array"):
+            raise ValueError(f"a key column needs {self.spell('table')} or {self.spell('array')}")
+        if self.reencode and self.form != "records":
+            raise ValueError(f"{self.reencode_option} reads an export, so it needs {self.spell('records')}")
 
 
 def check_partitioner(partitioner: str) -> None:
