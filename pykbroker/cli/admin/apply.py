@@ -15,7 +15,7 @@ from pykbroker.tools.client.errors import CommandError, print_notice
 from pykbroker.tools.project.folder import ProjectFolder, read_folder
 from pykbroker.tools.project.plan import Plan
 from pykbroker.tools.project.schema_plan import SchemaPlanner
-from pykbroker.tools.project.topic_plan import TopicPlanner
+from pykbroker.tools.project.topic_plan import TopicPlanner, wait_until_visible
 from pykbroker.tools.project.topics_file import FILE_NAME, DeclaredTopic
 
 
@@ -67,6 +67,8 @@ def apply(
     confirm("Apply these changes?", yes)
     for step in plan.steps:
         print_line(step())
+    if remaining := wait_until_visible(cluster, topics):
+        raise CommandError(f"the changes were made, but the cluster still differs: {remaining[0]}")
     return 0
 
 

@@ -13,6 +13,7 @@ from pykbroker.tools.client.cluster import Cluster
 from pykbroker.tools.client.config_requests import TOPIC, alter_configs, describe_configs
 from pykbroker.tools.client.errors import CommandError, require_success
 from pykbroker.tools.client.retention_changes import deletion_warning
+from pykbroker.tools.client.retries import polls
 from pykbroker.tools.client.size_changes import single_segment_notice
 from pykbroker.tools.client.topic_lookup import topic_metadata
 from pykbroker.tools.client.topic_requests import GROWTH_WARNING, add_partitions, create_topic
@@ -144,6 +145,16 @@ class TopicPlanner:
     def _alter(self, name: str, changes: Mapping[str, str], dry_run: bool) -> str:
         alter_configs(self._cluster, TOPIC, name, changes, dry_run)
         return f"Updated topic {name}."
+
+
+def wait_until_visible(cluster: Cluster, topics: Mapping[str, DeclaredTopic]) -> list[str]:
+    """Wait until the cluster shows the applied topics, since Kafka responds before that. Return what still differs."""
+    for _ in polls():
+        remaining = Plan()
+        TopicPlanner(remaining, cluster, is_read_only=True).add(topics)
+        if not remaining.lines:
+            break
+    return remaining.lines
 
 
 def is_comparable(change: tuple[str, str]) -> bool:

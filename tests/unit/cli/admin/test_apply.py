@@ -5,6 +5,7 @@ from urllib.request import Request, urlopen
 
 import pytest
 
+from pykbroker.testing import Broker
 from pykbroker.tools.registry.values.client import CONTENT_TYPE, RegistryClient
 
 ORDERS = '[orders]\npartitions = 3\n"retention.ms" = 2592000000\n'
@@ -178,6 +179,15 @@ def test_read_only_registry_prevents_all_changes(apply, broker):
     done = apply({"topics.toml": ORDERS, "orders-value.avsc": '"long"'}, "--yes")
     assert "its mode is READONLY" in done.out
     assert not broker.topics
+
+
+def test_check_passes_right_after_apply_although_changes_propagate_late(run_plain, tmp_path):
+    (tmp_path / "kafka").mkdir()
+    with Broker(races=True) as broker:
+        words = ["apply", str(tmp_path / "kafka"), "--bootstrap-server", broker.bootstrap_servers]
+        for text in ("[orders]", ORDERS):
+            (tmp_path / "kafka/topics.toml").write_text(text)
+            assert [run_plain(*words, option).code for option in ("--yes", "--check")] == [0, 0]
 
 
 def test_schemas_need_a_registry(run, tmp_path):
