@@ -52,21 +52,31 @@ def read_folder(folder: str) -> ProjectFolder:
     schemas = read_schemas(subject_files)
 
     others = [name for name in names if name != FILE_NAME and not holds_schema(folder, name, schemas)]
+    if has_topics_file:  # Without it, _orders.jsonl has the records of the topic _orders.
+        others = [name for name in others if not NOT_DATA.fullmatch(name) or Path(name).stem in topics]
     record_files = list(dict.fromkeys(find_record_files(folder, others, topics)))
 
     schema_files = [(subject.rpartition("-")[0], path) for subject, path in subject_files.items()]
     with_records = [topic for topic, _ in record_files]
     for topic, path in (*schema_files, *record_files):
         if has_topics_file and topic not in topics:
-            closest = closest_name(topic, topics)
-            hint = f"did you mean {closest}?" if closest else f'add ["{topic}"] there'
-            raise CommandError(f"{path}: {FILE_NAME} has no topic {topic}; {hint}")
+            raise CommandError(
+                f"{path}: {FILE_NAME} has no topic {topic}; {suggest_topic(topic, path, topics)}"
+            )
         similar = [each for each in with_records if is_typo(topic, each)]
         if similar and topic not in (*topics, *with_records):
             raise CommandError(
                 f"{path}: there is no topic {topic}; did you mean {similar[0]}? If not, declare both in {FILE_NAME}"
             )
     return ProjectFolder(topics, schemas, record_files)
+
+
+def suggest_topic(topic: str, path: str, declared: Collection[str]) -> str:
+    subject = SUBJECT.fullmatch(topic)
+    if subject and subject[1] in declared and path.lower().endswith(".json"):
+        return f"if this is a JSON Schema, name it {topic}.schema.json"
+    closest = closest_name(topic, declared)
+    return f"did you mean {closest}?" if closest else f'add ["{topic}"] there'
 
 
 def find_subject_files(folder: str, names: list[str], topics: Collection[str]) -> dict[str, str]:
@@ -110,6 +120,8 @@ def explain_unknown_file(name: str, topics: Collection[str]) -> str:
     schema_file = SCHEMA_FILE.fullmatch(name)
     suffix = schema_file[2] if schema_file else ".avsc"
     valid = [f"{topic}-{part}{suffix}" for topic in topics for part in ("key", "value")]
+    if schema_file and schema_file[1] in topics:
+        valid = [f"{schema_file[1]}-value{suffix}"]
     if schema_file:
         problem = f"no schema imports it, and it is not named TOPIC-value{suffix} or TOPIC-key{suffix}"
         fix = "rename it"

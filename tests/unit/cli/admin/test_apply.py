@@ -190,6 +190,12 @@ def test_check_passes_right_after_apply_although_changes_propagate_late(run_plai
             assert [run_plain(*words, option).code for option in ("--yes", "--check")] == [0, 0]
 
 
+def test_files_with_a_prefix_are_skipped(apply, broker):
+    skipped = dict.fromkeys(["_old.jsonl", "_orders-value.avsc", "README.md", ".gitattributes"], "?")
+    assert apply({"topics.toml": ORDERS} | skipped, "--yes").code == 0
+    assert ([*broker.topics], subjects(broker)) == (["orders"], {})
+
+
 def test_schemas_need_a_registry(run, tmp_path):
     (tmp_path / "kafka").mkdir()
     (tmp_path / "kafka/orders-value.avsc").write_text('"long"')
@@ -221,7 +227,8 @@ def test_check_needs_no_permission_to_change(apply, broker):
         ("topics.toml", "[__consumer_offsets]", "is internal"),
         ("topics.toml", "", "no topics"),
         ("topic.toml", "", "did you mean topics.toml?"),
-        ("orders.avsc", '"long"', "did you mean orders-"),
+        ("orders.avsc", '"long"', "did you mean orders-value.avsc?"),
+        ("orders-value.json", "{}", "name it orders-value.schema.json"),
         ("ordrs-value.avsc", '"long"', "has no topic ordrs; did you mean orders?"),
         ("ordrs.jsonl", "", "has no topic ordrs; did you mean orders?"),
         ("orders-value.avsc", '{"type": "record"', "orders-value.avsc: "),
