@@ -183,6 +183,7 @@ class Broker(DataApi):
         self._next_leader_epochs: dict[str, int] = {}
         self._registry: Registry | None = None
         self._registry_url = ""
+        self._attached_registries: list[Registry] = []
         self._registry_host = LOCALHOST
         self._race_hits: deque[RaceHit] = deque(maxlen=MAX_RACE_HITS)
         self._router = Router(lambda: [self._node])
@@ -494,14 +495,21 @@ class Broker(DataApi):
             copy.open_schema_registry()
         return copy
 
+    def attach_registry(self, registry: Registry) -> None:
+        """Let a reset also empty the cache of a registry that the caller runs for this broker.
+
+        :meta private:
+        """
+        self._attached_registries.append(registry)
+
     def end_faults(self) -> None:
         """Remove all faults, and start the broker again if it was killed or a reset needs a failed log.
 
         :meta private:
         """
         self.faults.clear()
-        if self._registry is not None:
-            self._registry.reset()
+        for registry in filter(None, (self._registry, *self._attached_registries)):
+            registry.reset()
         if self._needs_restart():
             self._call(self._supervisor.kill)
             self.expire_session()

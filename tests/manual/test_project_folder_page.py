@@ -66,12 +66,16 @@ def test_run_starts_the_registry_and_restores_the_folder_at_a_reset(project):
 import os, subprocess, urllib.request as web
 consume = [*{PYKBROKER}, "consume", "orders", "--stop-at-end", "--schema-registry", os.environ["SCHEMA_REGISTRY_URL"]]
 subprocess.run(consume, check=True)
+subjects = os.environ["SCHEMA_REGISTRY_URL"] + "/subjects"
+web.urlopen(web.Request(subjects + "/orders-value", method="DELETE"))
 web.urlopen(web.Request(os.environ["PYKBROKER_CONTROL_URL"] + "/reset", b"{{}}", {{"Content-Type": "application/json"}}))
+assert web.urlopen(subjects).read().strip() == b'["orders-value"]'
 subprocess.run(consume, check=True)
 """
     words = [*PYKBROKER, "run", "--records", "kafka/", "--control", "--", sys.executable, "-c", script]
     done = subprocess.run(words, capture_output=True, text=True, check=True)
     assert sorted(json.loads(line)["id"] for line in done.stdout.splitlines()) == [7, 7, 8, 8]
+    assert "WARNING" not in done.stderr
 
 
 def test_colleague_gets_the_exported_state(project, run_plain):

@@ -191,6 +191,7 @@ class Stack:
         with errors_of_service(spec.name):
             registry = start_registry(spec, brokers, is_alone, self.activity)
         self._launcher.own(spec.name, registry.close)
+        brokers[0].attach_registry(registry)
         self.registry_urls[spec.name] = registry.url
         self.addresses += [(spec.name or "schema registry", url) for url in registry.urls]
         return [*registry.urls]
