@@ -17,7 +17,8 @@ Invariants:
 1. The position is read only after the transactional ID is acquired. That ends any transaction of an earlier run, and fences
    that run if it is still alive. So two runs never copy the same range. A fenced run takes the ID back only if the
    position still has its own run ID.
-2. The position never passes a selected record that is neither copied nor skipped by the user.
+2. The position never passes a selected record that is neither copied nor skipped by the user. That includes a record
+   that `--where` cannot decode only because its schema is unavailable.
 3. No transaction is open while the source is read, or while the copy waits for its rate. An open one holds back the
    `read_committed` consumers of the target.
 4. An aborted transaction is visible to other consumers. So a record that the target would reject is found beforehand

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
+from operator import attrgetter
 from typing import NamedTuple
 
 from pykbroker.tools.client import TopicPartition
@@ -123,11 +124,18 @@ class SourceSteps:
 
         for run in reader.visible_runs(fetched):
             records = self.selection.select(*tp, run.records)
+            # The job never returns to a record, so it must not pass one that it would select with the record's schema.
+            undecided = {record.offset: reason for record, reason in self.selection.undecided}
+            if undecided:
+                records = [*records, *(record for record, _ in self.selection.undecided)]
+                records.sort(key=attrgetter("offset"))
             size = self.max_records or len(records) or 1
             for first in range(0, len(records), size):
-                yield from self._route(tp, source, records[first : first + size])
+                yield from self._route(tp, source, records[first : first + size], undecided)
 
-    def _route(self, tp: TopicPartition, source: Source, records: Sequence[Record]) -> Iterator[Step]:
+    def _route(
+        self, tp: TopicPartition, source: Source, records: Sequence[Record], undecided: Mapping[int, str]
+    ) -> Iterator[Step]:
         copies: dict[TopicPartition, list[Record]] = defaultdict(list)
 
         def take_step(position: int, obstacle: Obstacle | None = None) -> Step:
@@ -145,6 +153,8 @@ class SourceSteps:
                 self.skipped_count += 1
                 continue
             try:
+                if offset in undecided:
+                    raise ValueError(f"--where cannot decode it ({undecided[offset]})")
                 if self.rejected and (tp, offset) in self.rejected:
                     raise ValueError(self.rejected[tp, offset])
                 target, copy = self._router.route(record, source)

@@ -11,6 +11,7 @@ from uuid import UUID
 from pykbroker.tools.decoding.internal_topics import decode_internal
 from pykbroker.tools.decoding.readable_text import readable_text
 from pykbroker.tools.registry.values.exact_json import to_json
+from pykbroker.tools.registry.values.framing import parse_frame
 from pykbroker.tools.registry.values.serde import deserialize
 from wire.records.record import Record
 
@@ -54,6 +55,7 @@ class DecodedRecord:
     def __post_init__(self) -> None:
         self._decoded: dict[str, Decoded | None] = {}
         self._schema_ids: dict[str, int | str | None] = {}
+        self._parts_without_schema: set[str] = set()
         self.errors: dict[str, str] = {}
         """Why a part that was needed could not be decoded."""
 
@@ -76,6 +78,13 @@ class DecodedRecord:
         """Return the ID or the GUID of the schema that a part names, even if the part does not match it."""
         self.decoded(part)
         return self._schema_ids.get(part)
+
+    def lacks_schema(self, part: str) -> bool:
+        """Return whether a part names a schema, and there is no registry or the registry has not returned it."""
+        if self.schemas is None:
+            return parse_frame(part, self.data(part) or b"", self.record.headers) is not None
+        self.decoded(part)
+        return part in self._parts_without_schema
 
     def text(self, part: str) -> str | None:
         """Return the stored bytes as text, or None if they are null or binary."""
@@ -119,6 +128,8 @@ class DecodedRecord:
         ):
             return None  # A Long or a UUID can begin like a schema ID.
         self._schema_ids[part] = result.schema_id
+        if result.lacks_schema:
+            self._parts_without_schema.add(part)
         if result.error:
             raise ValueError(f"schema {result.schema_id}: {result.error}")
         return None if result.schema_id is None else Decoded(result.value)

@@ -24,6 +24,7 @@ class Selection:
 
     Attributes:
         undecoded_count: The records that might match, but could not be decoded. They are not selected.
+        undecided: Those of the last `select` that only lack their schema, each with the reason.
     """
 
     def __init__(self, conditions: Sequence[str], schemas: RegistryClient | None) -> None:
@@ -31,12 +32,14 @@ class Selection:
         self.read_count = 0
         self.match_count = 0
         self.undecoded_count = 0
+        self.undecided: list[tuple[Record, str]] = []
         self._filters = [parse_condition(each) for each in conditions]
         self._schemas = schemas
         self._first_failure = ""
 
     def select(self, topic: str, partition: int, records: list[Record]) -> list[Record]:
         self.read_count += len(records)
+        self.undecided = []
         if self._filters:
             for field_filter in self._filters:
                 records = field_filter.candidates(records, self._schemas is not None)
@@ -54,19 +57,23 @@ class Selection:
         self.match_count += record_count
 
     def _matches(self, record: DecodedRecord) -> bool:
-        failures = []
+        failed_parts = []
         for field_filter in self._filters:
             if not field_filter.accepts(record):
-                failure = record.errors.get(field_filter.part)
-                if failure is None:
+                if field_filter.part not in record.errors:
                     return False
-                failures.append(failure)
+                failed_parts.append(field_filter.part)
+        if not failed_parts:
+            return True
 
-        if failures:
-            self.undecoded_count += 1
-            position = f"{record.topic}-{record.partition} at offset {record.record.offset}"
-            self._first_failure = self._first_failure or f"{position}: {failures[0]}"
-        return not failures
+        failure = record.errors[failed_parts[0]]
+        self.undecoded_count += 1
+        position = f"{record.topic}-{record.partition} at offset {record.record.offset}"
+        self._first_failure = self._first_failure or f"{position}: {failure}"
+        if all(map(record.lacks_schema, failed_parts)):
+            hint = "" if self._schemas else "; --schema-registry is missing"
+            self.undecided.append((record.record, failure.removesuffix(".") + hint))
+        return False
 
     def describe_matches(self) -> str:
         return f"{self.match_count:,} of {self.read_count:,} records match"

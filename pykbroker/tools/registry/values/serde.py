@@ -10,7 +10,7 @@ from pykbroker.tools.registry.schemas import Schema
 from pykbroker.tools.registry.schemas.avro.schema import AvroSchema
 from pykbroker.tools.registry.values.avro_reader import AvroReader, format_bytes
 from pykbroker.tools.registry.values.avro_writer import AvroWriter, JsonForm
-from pykbroker.tools.registry.values.client import RegisteredSchema, RegistryClient
+from pykbroker.tools.registry.values.client import RegisteredSchema, RegistryClient, SchemaUnavailable
 from pykbroker.tools.registry.values.exact_json import (
     Json,
     decimal_of,
@@ -42,11 +42,13 @@ class Deserialized(NamedTuple):
         value: The decoded value. If there is no schema, or an error, it is the bytes as text or base64.
         schema_id: The ID or the GUID, or None if the data names no schema.
         error: Why the data could not be decoded, or an empty string.
+        lacks_schema: The registry has not returned the schema, so the data itself may be valid.
     """
 
     value: Json
     schema_id: int | str | None = None
     error: str = ""
+    lacks_schema: bool = False
 
 
 def deserialize(source: RegistryClient, part: str, data: bytes | None, headers: Headers = ()) -> Deserialized:
@@ -57,7 +59,8 @@ def deserialize(source: RegistryClient, part: str, data: bytes | None, headers: 
     try:
         return Deserialized(decode(source.by_id(frame.schema_id), frame), frame.schema_id)
     except ValueError as error:
-        return Deserialized(to_json_value(data), frame.schema_id, str(error))
+        lacks_schema = isinstance(error, SchemaUnavailable)
+        return Deserialized(to_json_value(data), frame.schema_id, str(error), lacks_schema)
 
 
 def decode(schema: Schema, frame: Frame, *, avro_json: bool = False, keep_field_names: bool = True) -> Json:

@@ -417,3 +417,39 @@ def test_partitioner_for_a_refused_tombstone_continues_the_same_job(run, broker)
     assert "has copied 1 record" in run(*unnamed, "--partitioner", "murmur2").out
     assert [each.value for each in broker.records("target") if each.value != b"old"] == [b"new", None]
     assert run(*REPLAY, "--partitioner", "crc32").code == 2
+
+
+@pytest.mark.parametrize("has_wrong_registry", [False, True])
+def test_job_does_not_pass_a_record_whose_schema_is_unavailable(
+    run, broker, plain, tmp_path, has_wrong_registry
+):
+    schema = tmp_path / "order.avsc"
+    schema.write_text(
+        json.dumps({"type": "record", "name": "Order", "fields": [{"name": "id", "type": "int"}]})
+    )
+    registry = "--schema-registry", broker.schema_registry_url
+    broker.produce("source", b'{"id": 1', partition=0)
+    broker.produce("source", b'{"id": 1}', partition=0)
+    run(
+        "produce",
+        "source",
+        '{"id": 1}',
+        '{"id": 2}',
+        "--partition",
+        "0",
+        "--value-schema",
+        str(schema),
+        *registry,
+    )
+    selected = [record.value for record in committed(broker, "source")[0][1:3]]
+    broker.produce("source", selected[1][:-1], partition=0)  # It has a schema, but does not match it.
+    command = *PLAIN, "--where", "id=1"
+
+    wrong_registry = (
+        ["--schema-registry", f"{broker.schema_registry_url}/wrong"] if has_wrong_registry else []
+    )
+    for done in run(*command, *wrong_registry), run(*command, *wrong_registry, "--execute"):
+        assert done.code == 1
+        assert "source-0 at offset 2 cannot be copied: --where cannot decode it" in done.err
+    assert run(*command, *registry, "--execute").code == 0
+    assert [record.value for record in committed(broker, "target")[0]] == selected
