@@ -7,7 +7,8 @@ No clock is involved, so the brokers of a cluster come to nearly the same result
 A topic is *protected* if it is internal or compacted, or has unlimited retention. It never loses records. If such a topic is
 what fills the directory, deleting all others would only delay its rejection. So a topic also stays as it is while the
 largest protected one is at least PROTECTED_RATIO times as large. That does not apply to the topic that is filling the
-directory at the moment, or a runaway producer could get a large protected topic rejected.
+directory at the moment, or a runaway producer could get a large protected topic rejected. But that topic is spared too
+if its records could not bring the directory within its limit.
 
 Examples, with a limit of 64 MB and so a step of 2 MB:
 
@@ -86,4 +87,8 @@ def plan_deletion(
         total -= freed
         heappush(partition_heaps[topic], (negated_log_size + freed, index))
         heappush(topic_heap, (-topic_sizes[topic], topic))
-    return DeletionPlan(segment_counts, suffices=total <= limit_bytes)
+
+    suffices = total <= limit_bytes
+    if growing is not None and not suffices:
+        return plan_deletion(segment_sizes, protected, limit_bytes)
+    return DeletionPlan(segment_counts, suffices)

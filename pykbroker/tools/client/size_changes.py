@@ -73,7 +73,8 @@ def _describe_effects(cluster: Cluster, node: int, limit_bytes: int) -> Iterator
         names = {topic for topic, _ in sizes}
         settings = describe_topic_configs(cluster, names, [*RETENTION_SETTINGS, SEGMENT_BYTES])
         sizes = {key: size for key, size in sizes.items() if key[0] in settings}
-        losses, suffices = _predict_losses(sizes, settings, limit_bytes)
+        protected = _find_protected(settings)
+        losses, suffices = _predict_losses(sizes, settings, protected, limit_bytes)
         effects = []
         if losses:
             effects.append(f"permanently deletes, on all replicas, {join_first(losses)}")
@@ -81,22 +82,32 @@ def _describe_effects(cluster: Cluster, node: int, limit_bytes: int) -> Iterator
             effects.append(
                 "rejects the records of the largest topic that is compacted or has unlimited retention"
             )
+            # Whether the small topics are spared depends on which of them is growing, and only the broker knows that.
+            unprotected = sorted({topic for topic, _ in sizes} - protected)
+            if unprotected:
+                effects.append(f"may permanently delete any records of {join_first(unprotected)}")
         if effects:
             directory = f"Log directory {log_dir.log_dir} of broker {node} has {format_bytes(total)}"
             yield f"{directory}, so this {', and '.join(effects)}."
 
 
-def _predict_losses(
-    sizes: Mapping[TopicPartition, int], settings: Mapping[str, Mapping[str, str]], limit_bytes: int
-) -> tuple[list[str], bool]:
-    """Describe what each topic of one directory loses, and return whether that brings it within the limit."""
-    protected = {
+def _find_protected(settings: Mapping[str, Mapping[str, str]]) -> set[str]:
+    return {
         topic
         for topic, own in settings.items()
         if is_protected(
             topic, parse_list(own["cleanup.policy"]), int(own["retention.ms"]), int(own[RETENTION_BYTES])
         )
     }
+
+
+def _predict_losses(
+    sizes: Mapping[TopicPartition, int],
+    settings: Mapping[str, Mapping[str, str]],
+    protected: set[str],
+    limit_bytes: int,
+) -> tuple[list[str], bool]:
+    """Describe what each topic of one directory loses, and return whether that brings it within the limit."""
     large = {key: _split(size, int(settings[key[0]][SEGMENT_BYTES])) for key, size in sizes.items()}
     small = {key: _split(size, size // SMALL_SEGMENTS_PER_LOG + 1) for key, size in sizes.items()}
     lost: Counter[str] = Counter()

@@ -32,6 +32,11 @@ def test_growing_topic_gives_way_however_small_it_is():
     assert plan == ({("debug", 0): 3}, True)
 
 
+def test_growing_topic_keeps_its_records_if_deleting_them_would_not_suffice():
+    plan = plan_deletion(logs(orders=5, audit=70), {"audit"}, 64, growing="orders")
+    assert plan == ({}, False)
+
+
 def test_topic_is_as_large_as_all_its_partitions_and_its_largest_partition_gives_way():
     sizes = {("orders", 0): [10, 20], ("debug", 0): [5, 5], ("debug", 1): [5, 10], ("debug", 2): [5, 5]}
     assert plan_deletion(sizes, (), 64).segment_counts == {("debug", 1): 1}

@@ -36,6 +36,13 @@ def test_preview_names_the_second_topic_too_whatever_the_segments_are(run: Run, 
     assert "kB of the 2.0 MB of topic orders" in preview
 
 
+def test_preview_names_a_small_topic_that_may_give_way_to_a_protected_one(run: Run, broker: Broker) -> None:
+    fill(broker, "audit", 5, {"retention.ms": "-1"})
+    fill(broker, "orders", 1, {})
+    preview = run(*SET_DEFAULT, f"{SETTING}=5500000", "--dry-run").out
+    assert "may permanently delete any records of orders." in preview
+
+
 def test_limit_that_a_broker_overrides_counts_when_the_override_is_removed(run: Run, broker: Broker) -> None:
     fill(broker, "audit", 2, {"retention.ms": "-1"})
     node = "0"
