@@ -99,7 +99,7 @@ def copy(
     # The job stores its partitioner instead. A user who adds --partitioner for a refused tombstone must not begin again.
     unordered = [sorted(set(each)) for each in (arguments, conditions, map(str, partitions), dropped_headers)]
     selection_hash = hash_selection([*unordered, target, set_headers])
-    job = Job(cluster, job_name or selection_hash, selection_hash, start, until, placer)
+    job = Job(cluster, job_name or selection_hash, selection_hash, start, until, target, placer)
     topics = await_leaders(
         cluster, [select_partitions(each, partitions) for each in find_topics(cluster, arguments)]
     )

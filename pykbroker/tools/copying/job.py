@@ -63,7 +63,7 @@ def hash_selection(options: object) -> str:
 
 
 class Job:
-    """One job, with the options of this run. `start` and `until` are the texts of `--from` and `--until`."""
+    """One job, with the options of this run. `start`, `until` and `target` are `--from`, `--until` and `--to`."""
 
     def __init__(
         self,
@@ -72,6 +72,7 @@ class Job:
         selection: str,
         start: str | None,
         until: str | None,
+        target: str | None,
         placer: KeyPlacer | None,
     ) -> None:
         self.name = name
@@ -80,6 +81,7 @@ class Job:
         self._selection = selection
         self._start = start
         self._until = until
+        self._target = target
         self._placer = placer
         self._first_start = start
         self._run_id = SystemClock().random_bytes(RUN_ID_BYTES).hex()
@@ -146,6 +148,12 @@ class Job:
         stored = self.load(owns_job)
         if any(position < end for position, end in stored.values()):
             return Round(stored, RoundKind.RESUMED)
+
+        if any(topic == self._target for topic, _ in stored):
+            raise CommandError(
+                f"job {self.name} has finished, and another run would copy its copies in {self._target}; give another"
+                " --job with --from to copy more"
+            )
 
         ends = readable_ends(self._cluster, topics)
         ends.require_certain("nothing was copied")

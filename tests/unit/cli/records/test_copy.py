@@ -453,3 +453,13 @@ def test_job_does_not_pass_a_record_whose_schema_is_unavailable(
         assert "source-0 at offset 2 cannot be copied: --where cannot decode it" in done.err
     assert run(*command, *registry, "--execute").code == 0
     assert [record.value for record in committed(broker, "target")[0]] == selected
+
+
+def test_copy_to_its_own_source_does_not_copy_the_copies(run, broker, plain):
+    broker.produce("source", b"1", partition=0)
+    command = "copy", "source", "--to", "source", "--execute"
+    assert run(*command).code == 0
+    again = run(*command)
+    assert again.code == 1
+    assert "has finished, and another run would copy its copies" in again.err
+    assert numbers(broker, "source") == [[1, 1], []]
