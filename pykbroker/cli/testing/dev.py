@@ -168,7 +168,7 @@ def open_console(address: str | None, broker: Broker, pool: BrokerPool | None, a
         if (registry_url := access.registry_url()) is not None:
             from pykbroker.tools.registry.values.client import RegistryClient  # noqa: PLC0415
 
-            schemas = RegistryClient(registry_url, keeps_ids=False)
+            schemas = RegistryClient(registry_url)
         clusters = ClientPool(access.bootstrap_servers, ClientSettings(access.client_settings()))
         return ConsoleApi(clusters, broker.requests, may_write=True, additional_brokers=pool, schemas=schemas)
 

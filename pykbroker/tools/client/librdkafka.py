@@ -67,11 +67,13 @@ class OutageNotifier:
         """`consequence` is a sentence that says what the command does during an outage."""
         self._consequence = consequence
         self.is_down = False
+        self.count = 0
 
     def on_error(self, error: KafkaError) -> None:
         """Handle an error as librdkafka's `error_cb`."""
         if error.code() == KafkaError._ALL_BROKERS_DOWN and not self.is_down:
             self.is_down = True
+            self.count += 1
             print_notice(f"All brokers are down. {self._consequence}")
         elif error.code() in (KafkaError._AUTHENTICATION, KafkaError._SSL):
             print_notice(f"A broker rejected the connection: {error.str()}")

@@ -183,7 +183,7 @@ class Receiver:
         overrides: Mapping[str, str],
     ) -> None:
         self._subscription = subscription
-        self._outage = OutageNotifier("Consuming resumes when one is back.")
+        self.outages = OutageNotifier("Consuming resumes when one is back.")
         self._clock = SystemClock()
         self._next_refresh_ms = 0
         self._linger_s = FIRST_LINGER_S
@@ -196,7 +196,7 @@ class Receiver:
         self._refresh_interval_ms = int(
             ({**cluster.client.values, **overrides}).get(MAX_AGE, METADATA_REFRESH_MS)
         )
-        self._consumer: Consumer = create_client(Consumer, settings | {"error_cb": self._outage.on_error})
+        self._consumer: Consumer = create_client(Consumer, settings | {"error_cb": self.outages.on_error})
 
     def poll(self) -> list[ConsumedRecord]:
         if self._damage is not None:
@@ -214,8 +214,8 @@ class Receiver:
         if records:
             self.is_reading = True
             self._linger_s = LINGER_S
-            if self._outage.is_down:
-                self._outage.end()
+            if self.outages.is_down:
+                self.outages.end()
         elif self._damage is not None:
             raise self._damage
         return sorted(records, key=BY_PARTITION)  # Group them by partition, as Kafka's scripts do.

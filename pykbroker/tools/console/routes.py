@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
+from copy import copy
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from pykbroker.base.web.web_server import HttpError
@@ -18,6 +19,7 @@ from pykbroker.tools.console import (
     groups,
     opened_record,
     produce,
+    record_encoding,
     records,
     schemas,
     topics,
@@ -62,7 +64,7 @@ POST_ROUTES: Mapping[str, Handler] = {
 REGISTRY_ROUTES: Mapping[str, Callable[[Params], Any]] = {
     "subjects": schemas.list_subjects,
     "subject": schemas.show_subject,
-    "topic-subjects": produce.show_topic_subjects,
+    "topic-subjects": record_encoding.show_topic_subjects,
 }
 
 
@@ -83,7 +85,10 @@ class ConsoleApi(NamedTuple):
     schemas: RegistryClient | None = None
 
     def handle(self, method: str, name: str, values: Mapping[str, Any]) -> Any:
-        params = Params(values, self.schemas)
+        registry = copy(self.schemas)
+        if registry is not None:
+            registry.forget_schemas()  # The registry may have been emptied since the previous request.
+        params = Params(values, registry)
         if method == "POST" and name in POST_ROUTES:
             if not self.may_write:
                 raise HttpError(403, "the console is read-only; start it with `pykbroker console --write`")

@@ -11,9 +11,9 @@ from pykbroker.tools.client import TopicPartition
 from pykbroker.tools.client.cluster import Cluster
 from pykbroker.tools.client.errors import NotFound
 from pykbroker.tools.client.key_placement import KeyPlacer, UnknownPartitioner
+from pykbroker.tools.client.target_topic import TargetTopic
 from pykbroker.tools.copying.origins import find_origin
 from pykbroker.tools.copying.share_originals import ShareOriginals, is_share_dead_letter
-from pykbroker.tools.copying.targets import TargetTopic
 from wire.records.batch import Codec
 from wire.records.record import Record
 

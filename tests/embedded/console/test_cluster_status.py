@@ -15,6 +15,7 @@ from pykbroker.tools.client.errors import BrokerUnavailable
 from pykbroker.tools.client.group_offsets import commit
 from pykbroker.tools.client.settings import ClientSettings
 from pykbroker.tools.console import broker_monitor, client_requests
+from pykbroker.tools.console.access import matching_acls
 from pykbroker.tools.console.broker_monitor import BrokerMonitor
 from pykbroker.tools.console.brokers import role_of
 from pykbroker.tools.console.client_pool import ClientPool
@@ -313,6 +314,22 @@ def test_user_links_to_the_acls_that_apply_to_it(page, secured, run_plain, tmp_p
         assert page.run("document.querySelectorAll('tbody tr').length") == 2
 
 
+@pytest.mark.parametrize(
+    ("search", "expected"),
+    [("shop-orders", ["*", "shop-", "shop-orders"]), ("anna", ["refunds", "shop-orders"])],
+)
+def test_acl_search_finds_the_wider_acls_that_apply(search, expected):
+    acls = [
+        ("User:ben", "*", "literal"),
+        ("User:*", "refunds", "literal"),
+        ("User:ben", "shop-", "prefix"),
+        ("User:ben", "shop", "literal"),
+        ("User:anna", "shop-orders", "literal"),
+    ]
+    rows = [{"principal": principal, "name": name, "match": match} for principal, name, match in acls]
+    assert [row["name"] for row in matching_acls(rows, search)] == expected
+
+
 def test_access_page_of_a_default_broker_says_that_acls_are_off(page, console):
     show(page, console, "#/access", "ACLs are not enabled")
     show(page, console, "#/access/users", "There are no SCRAM users")
@@ -325,6 +342,19 @@ def test_registry_that_is_down_is_not_blamed_on_the_broker(page, broker):
         with console_of(broker.bootstrap_servers, schemas=schemas) as site:
             assert call_api(site, "/api/subjects")[1]["kind"] == "registry"
             assert "retries" in show(page, site, "#/schemas", "The schema registry is unavailable")
+
+
+def test_opened_request_pauses_the_refresh(page, console, broker):
+    with Client.bootstrap(broker.bootstrap_servers, None) as client:
+        client.coordinator("readers")
+    show(page, console, "#/requests", "FindCoordinator")
+    page.run("document.querySelector('.open').click()")
+    page.wait("document.querySelector('.details')")
+    first = page.run("Number(document.querySelector('.record').dataset.key)")
+    is_paused = (
+        "import('./requests.js').then(({requests}) => requests.isPaused({from: 0, rows: [{number: %d}]}))"
+    )
+    assert [page.run(is_paused % number) for number in (first, first + 1)] == [True, False]
 
 
 def test_requests_are_paged(page, console, broker):

@@ -152,7 +152,7 @@ def test_record_of_a_topic_without_a_subject_is_edited(api, broker, client, targ
 def test_new_key_is_encoded_with_its_schema(api, broker, client):
     expected, _ = serialize(client, "AVRO", PAYMENT, part="key")
     broker.create_topic("t")
-    assert api.handle("GET", "topic-subjects", {"name": "t"}) == {"key": True, "value": False}
+    assert api.handle("GET", "topic-subjects", {"name": "t"}) == {"key": [], "value": None}
     assert produce(api, key=as_json(PAYMENT), value="a")["warnings"] == []
     assert broker.records("t")[0].key == expected
 
@@ -165,6 +165,41 @@ def test_preview_warns_of_a_part_without_its_schema(api, broker, client):
     (warning,) = resend(api, "dead-letters", topic="dead-letters", value="{id:")["warnings"]
     assert "the original has one" in warning
     assert produce(api, value=None)["warnings"] == []
+
+
+def test_new_record_gets_the_message_of_its_topic_unless_another_is_chosen(api, broker, client):
+    broker.produce("t", serialize(client, "PROTOBUF", PAYMENT)[0])
+    broker.produce("t", None, key="deleted")
+    assert api.handle("GET", "topic-subjects", {"name": "t"})["value"] == ["shop.Refund", "shop.Payment"]
+    produce(api, value=as_json(EDITED))
+    assert broker.records("t")[-1].value == serialize(client, "PROTOBUF", EDITED)[0]
+    chosen = produce(api, value=as_json(EDITED), value_message="shop.Refund")
+    assert chosen["value"]["schema"]["message_type"] == "shop.Refund"
+
+
+def test_edit_warns_of_the_protobuf_fields_that_it_drops(api, broker, client):
+    broker.produce("t", serialize(client, "PROTOBUF", PAYMENT)[0] + b"\x48\x07")
+    assert resend(api)["warnings"] == []
+    (warning,) = resend(api, value=as_json(EDITED))["warnings"]
+    assert "fields that its schema lacks" in warning
+
+
+def test_resend_warns_of_a_schema_of_another_subject(api, broker, client, registry):
+    broker.produce("t", serialize(client, "PROTOBUF", PAYMENT)[0])
+    broker.create_topic("avro")
+    assert resend(api, topic="avro")["warnings"] == []
+    registry.register("avro-value", schema_document("AVRO", json.dumps(AVRO)))
+    (warning,) = resend(api, topic="avro")["warnings"]
+    assert "belongs to t-value, not to avro-value" in warning
+
+
+@pytest.mark.parametrize("damage", ["truncated", "unknown ID"])
+def test_damaged_dead_letter_is_repaired_with_the_subject_of_its_target(api, broker, client, damage):
+    data, _ = serialize(client, "PROTOBUF", PAYMENT)
+    broker.produce("t", data)
+    broker.produce("dead-letters", data[:-1] if damage == "truncated" else b"\0\x7f" + data[2:])
+    resend(api, "dead-letters", value=as_json(EDITED))
+    assert deserialize(client, "PROTOBUF", broker.records("t")[-1]) == EDITED
 
 
 def test_schema_header_cannot_contradict_the_encoding(api, broker, client):

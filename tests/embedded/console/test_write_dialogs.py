@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 import json
+import threading
 
 import pytest
 
 from pykbroker.tools.client.cluster import Cluster
+from pykbroker.tools.client.errors import CommandError
 from pykbroker.tools.client.group_offsets import commit, committed_offsets
+from pykbroker.tools.client.record_writer import RecordWriter
 from pykbroker.tools.console import opened_record, topic_scan
 from pykbroker.tools.console.client_pool import ClientPool
 from pykbroker.tools.console.listener import ConsoleListener
@@ -15,6 +18,7 @@ from pykbroker.tools.console.routes import ConsoleApi
 from pykbroker.tools.registry.values.client import RegistryClient, schema_document
 from tests.support.chromium import PATH
 from tests.support.console_page import click, enter, wait_for_text, wait_for_texts
+from tests.support.waiting import DEADLINE_S
 
 PHONE = 390, 800
 ITEM = json.dumps({"type": "record", "name": "Item", "fields": [{"name": "id", "type": "int"}]})
@@ -95,6 +99,52 @@ def test_resend_shows_and_keeps_the_version_of_the_schema(page, broker):
     wait_for_texts(page, "dialog pre", "2")
     confirm(page, "Produce")
     assert broker.records("t")[1].value == prefix + b"\x04"
+
+
+def test_protobuf_message_can_be_chosen(page, broker):
+    schema = 'syntax = "proto3"; message Customer { int32 id = 1; } message Order { int32 id = 2; }'
+    registered = RegistryClient(broker.schema_registry_url).register(
+        "t-value", schema_document("PROTOBUF", schema)
+    )
+    broker.create_topic("t")
+    page.run("location.hash = '#/topics/t'")
+    click(page, "Produce record")
+    fill(page, "Value", '{"id": 1}')
+    choice = "document.querySelector('[name=value_message]')"
+    page.run(f"{choice}.value = 'Order', {choice}.dispatchEvent(new Event('input'))")
+    click(page, "Continue")
+    confirm(page, "Produce")
+    assert broker.records("t")[0].value == b"\0" + registered.id.to_bytes(4) + b"\x02\x02\x10\x01"
+
+
+def test_failure_is_shown_after_escape_and_after_a_second_press(page, broker, monkeypatch):
+    may_fail = threading.Event()
+
+    def fail(*_arguments):
+        may_fail.wait(DEADLINE_S)
+        raise CommandError("shop-eu-0 is not available")
+
+    monkeypatch.setattr(RecordWriter, "write_records", fail)
+    broker.create_topic("t")
+    page.run("location.hash = '#/topics/t'")
+    click(page, "Produce record")
+    click(page, "Continue")
+    click(page, "Produce")
+    page.run("document.querySelector('dialog').close()")
+    page.wait("!document.querySelector('dialog')")
+    may_fail.set()
+    wait_for_texts(page, "dialog[open] .bad", "shop-eu-0 is not available.")
+    click(page, "Produce")
+    page.wait("document.querySelector('dialog form').ariaBusy === 'false'")
+    wait_for_texts(page, "dialog[open] .bad", "shop-eu-0 is not available.")
+
+
+def test_long_name_fits_into_the_dialog_of_a_deletion(page, broker):
+    broker.create_topic("n" * 200)
+    page.run(f"location.hash = '#/topics/{'n' * 200}/settings'")
+    click(page, "Delete")
+    wait_for_text(page, "dialog", "This permanently deletes")
+    assert page.run("document.querySelector('dialog').scrollWidth") <= PHONE[0]
 
 
 def test_new_record_uses_the_schemas_of_its_topic(page, broker):

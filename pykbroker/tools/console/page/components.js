@@ -148,8 +148,9 @@ export function replicas({ replicas: all, in_sync: inSync }, cluster) {
   return all.map((id, index) => [index > 0 && ", ", replica(id)]);
 }
 
-/** Format a message as a sentence, with text in backquotes as code. */
+/** Format a message as a sentence, with text in backquotes as code. A name or a URL at its start keeps its case. */
 export function formatMessage(text) {
-  const sentence = `${text[0].toUpperCase()}${text.slice(1)}${/[.?]$/.test(text) ? "" : "."}`;
+  const capitalized = text.replace(/^[a-z](?=[a-z]* )/, (letter) => letter.toUpperCase());
+  const sentence = `${capitalized}${/[.?]$/.test(text) ? "" : "."}`;
   return sentence.split("`").map((part, index) => (index % 2 ? h("code", null, part) : part));
 }

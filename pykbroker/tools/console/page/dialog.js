@@ -18,7 +18,11 @@ import { h } from "./dom.js";
  */
 export async function openDialog(options) {
   const { title, route, request, summary, confirmText, action, isDangerous, onApplied } = options;
-  const dialog = h("dialog", { "aria-label": title, onclose: () => dialog.remove() });
+  const dialog = h("dialog", { "aria-label": title, onclose: () => dialog.open || dialog.remove() });
+  const show = () => {
+    document.body.append(dialog);
+    dialog.showModal();
+  };
   const close = () => dialog.close();
   const cancel = { title: "Cancel", run: close };
   let fields;
@@ -35,10 +39,17 @@ export async function openDialog(options) {
     const confirmField =
       confirmText &&
       h("label", null, h("span", null, "Type ", h("strong", null, confirmText), " to confirm"), confirmInput);
+    let applying; // A preview is applied once, so a second press shows the outcome of the first.
     const apply = async () => {
       if (confirmText && confirmInput.value !== confirmText)
         throw new Error(`“${confirmInput.value}” does not match`);
-      await apiPost("apply", { change: preview.change });
+      applying ??= apiPost("apply", { change: preview.change });
+      try {
+        await applying;
+      } catch (error) {
+        if (!dialog.open) show(); // The user has pressed Escape meanwhile.
+        throw error;
+      }
       close();
       onApplied(preview);
     };
@@ -47,8 +58,7 @@ export async function openDialog(options) {
     showStep(dialog, title, [summary(preview), confirmField], back, { title: action, run: apply, kind });
   };
 
-  document.body.append(dialog);
-  dialog.showModal();
+  show();
   showStep(dialog, title, h("p", { class: "waiting" }, "Loading…"), cancel);
   try {
     fields = (await options.fields) ?? [];

@@ -27,6 +27,7 @@ function onKey(event) {
   if (event.ctrlKey || event.metaKey || event.altKey || document.querySelector("dialog[open]")) return;
   if (target.matches("input, select, textarea")) {
     if (key === "Escape") target.blur();
+    else if (key === "ArrowDown" && target.matches(".search") && moveFocus(1, document.body)) event.preventDefault();
     return;
   }
   if (key === "/") document.querySelector(".search")?.focus();

@@ -26,11 +26,18 @@ export function resendRecord(source, record, hasSchemas) {
   recordDialog("Resend record", source.topic, record, source, hasSchemas);
 }
 
-/** Return the format for a new key and for a new value: "schema" if the topic has a subject for it. */
-async function newFormats(topic, hasSchemas) {
+/** Return the Protobuf messages of the topic's subjects, as {key, value}. A part without a subject has no list. */
+async function loadSubjects(topic, hasSchemas) {
   // If the registry fails, the preview says so.
-  const subjects = hasSchemas ? await apiGet("topic-subjects", { name: topic }).catch(() => ({})) : {};
-  return { key: subjects.key ? "schema" : "text", value: subjects.value ? "schema" : "text" };
+  return hasSchemas ? apiGet("topic-subjects", { name: topic }).catch(() => ({})) : {};
+}
+
+/** Return a list with the field that selects a Protobuf message, if there is a choice. */
+function messageChoice(part, messages, isResend) {
+  if (!(messages?.length > 1)) return [];
+  const automatic = ["", isResend ? "like the original" : "like the topic’s newest record"];
+  const options = [automatic, ...messages.map((name) => [name, name])];
+  return [{ name: `${part}_message`, label: `Protobuf message of the ${part}`, kind: "choice", options }];
 }
 
 /** `initial` has the fields' initial values. The server copies unedited parts from the record at `like`. */
@@ -40,12 +47,14 @@ function recordDialog(title, topic, initial, like, hasSchemas) {
   const headers = initial.headers.map(([name, data]) => ({ name, value: createDraft(data) }));
 
   const loadFields = async () => {
-    const formats = await newFormats(topic, hasSchemas);
-    key = createDraft(initial.key, formats.key);
-    value = createDraft(initial.value, formats.value);
+    const subjects = await loadSubjects(topic, hasSchemas);
+    key = createDraft(initial.key, subjects.key ? "schema" : "text");
+    value = createDraft(initial.value, subjects.value ? "schema" : "text");
     return [
       { draw: () => bytesField("Value", value, { rows: 8, hasSchemas }) },
+      ...messageChoice("value", subjects.value, Boolean(like)),
       { draw: () => bytesField("Key", key, { hasSchemas }) },
+      ...messageChoice("key", subjects.key, Boolean(like)),
       { draw: () => headersField(headers, hasWholeHeaders(initial) ? 0 : initial.header_count) },
       { name: "to", label: "Topic", value: topic, required: true },
       { name: "partition", label: "Partition", kind: "number", placeholder: "automatic" },
@@ -56,10 +65,10 @@ function recordDialog(title, topic, initial, like, hasSchemas) {
     const [name, data] = initial.headers[index];
     return header.name === name && header.value.original === data && isUnchanged(header.value);
   };
-  const request = ({ to, partition }) => {
-    const body = { topic: to, partition: partition.trim(), like };
-    if (!like || !isUnchanged(key)) body.key = encodeDraft(key, "Key");
-    if (!like || !isUnchanged(value)) body.value = encodeDraft(value, "Value");
+  const request = ({ to, partition, ...messages }) => {
+    const body = { topic: to, partition: partition.trim(), like, ...messages };
+    if (!like || !isUnchanged(key) || messages.key_message) body.key = encodeDraft(key, "Key");
+    if (!like || !isUnchanged(value) || messages.value_message) body.value = encodeDraft(value, "Value");
     const hasSameHeaders = headers.length === initial.headers.length && headers.every(isSameHeader);
     if (!hasSameHeaders)
       body.headers = headers.map((header, index) => [header.name, encodeDraft(header.value, `Header ${index + 1}`)]);

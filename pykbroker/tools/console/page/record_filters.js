@@ -71,8 +71,9 @@ export function filters(topic, values) {
         type: "datetime-local",
         step: "1",
         value: values.time_ms ? toDatetimeLocal(Number(values.time_ms)) : "",
-        onchange: (event) =>
-          setQuery({ time_ms: event.target.value ? new Date(event.target.value).getTime() : "", offset: "" }),
+        min: "1970-01-02T00:00", // A year that is being typed passes through 0002, 0020 and 0202.
+        onchange: ({ target: { validity, value } }) =>
+          validity.valid && setQuery({ time_ms: value ? new Date(value).getTime() : "", offset: "" }),
       }),
     ),
     select(

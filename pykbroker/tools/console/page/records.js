@@ -2,6 +2,7 @@
 
 import { apiGet } from "./api.js";
 import { cell, empty, formatMessage, healthBadge, isUnhealthy, table } from "./components.js";
+import { copyCommand } from "./copy_command.js";
 import { h } from "./dom.js";
 import { bytes, count, counted, time } from "./format.js";
 import { resendRecord } from "./produce.js";
@@ -14,6 +15,8 @@ import { topicHead } from "./topics.js";
 const CONTEXT_LENGTH = 10; // These characters on each side of a match stay visible in a narrow column.
 const TIME_LENGTH = "12:00:00.000".length; // A longer timestamp includes the date.
 const opened = new Map(); // By `keyOf`: the state for `recordParts`, or one with an error.
+const FILTER_ERRORS = ["wrong", "missing"]; // The topic exists, so the filters are at fault.
+let extension = { hash: null, pages: 1 }; // How many pages the user has loaded, and for which route.
 const keyOf = (topic, row) => `${topic}:${row.partition}:${row.offset}:${row.digest}`;
 
 export const records = {
@@ -22,16 +25,20 @@ export const records = {
   refreshMs: 5000,
   /** New records would move the rows that the user is reading. */
   isPaused: (data, { values }) =>
-    data.isExtended || opened.size > 0 || isSearch(values) || values.offset || values.time_ms,
+    !data.filterError &&
+    ![...opened.values()].some((state) => state.error) &&
+    (data.isLoading || extension.pages > 1 || opened.size > 0 || isSearch(values) || values.offset || values.time_ms),
   async load({ path, values }, signal) {
     const query = { ...values, topic: path[1] };
-    const [topic, page] = await Promise.all([
-      apiGet("topic", { name: path[1] }, signal),
-      apiGet("records", query, signal),
-    ]);
+    const { hash } = location;
+    if (extension.hash !== hash) extension = { hash, pages: 1 };
+    const [topic, page] = await Promise.all([apiGet("topic", { name: path[1] }, signal), loadPages(query, signal)]);
     const visible = new Set(page.rows.map((row) => keyOf(path[1], row)));
-    for (const key of opened.keys()) if (!visible.has(key)) opened.delete(key);
-    return { topic, query, ...page };
+    for (const [key, state] of opened) {
+      if (!visible.has(key)) opened.delete(key);
+      else if (state.error) loadRecord(state);
+    }
+    return { topic, query, hash, ...page };
   },
   draw(data, { path, values }, cluster) {
     const { topic, rows, query } = data;
@@ -39,14 +46,14 @@ export const records = {
     if (topic.records !== null) sizes.push(counted(topic.records, "record"));
     if (topic.bytes !== null) sizes.push(bytes(topic.bytes));
     const isDated = rows.some((row) => time(row.timestamp).length > TIME_LENGTH);
-    return [
-      h(
-        "p",
-        { class: "quiet" },
-        sizes.join(", "),
-        isUnhealthy(topic) && [", ", healthBadge(topic)],
-      ),
+    const top = [
+      h("p", { class: "quiet" }, sizes.join(", "), isUnhealthy(topic) && [", ", healthBadge(topic)]),
       filters(topic, values),
+    ];
+    if (data.hash !== location.hash) return [top, h("p", { class: "waiting" }, "Loading…")];
+    if (data.filterError) return [top, empty("These filters cannot be applied.", formatMessage(data.filterError))];
+    return [
+      top,
       h(
         "div",
         { role: "status" },
@@ -62,9 +69,27 @@ export const records = {
           )
         : emptyState(data),
       pager(data),
+      rows.length > 0 && copyCommand(query, cluster),
     ];
   },
 };
+
+/** Load as many pages as the user has asked for, so that a refresh does not shorten the list. */
+async function loadPages(query, signal) {
+  try {
+    let page = await apiGet("records", query, signal);
+    for (let loaded = 1; loaded < extension.pages && page.cursor; loaded++) page = await withNextPage(page, query, signal);
+    return page;
+  } catch (error) {
+    if (!FILTER_ERRORS.includes(error.kind)) throw error;
+    return { rows: [], filterError: error.message };
+  }
+}
+
+async function withNextPage(page, query, signal) {
+  const next = await apiGet("records", { ...query, cursor: page.cursor }, signal);
+  return { ...addCoverage(page, next), rows: [...page.rows, ...next.rows] };
+}
 
 const COLUMNS = [["Time"], ["Partition", "number"], ["Offset", "number"], ["Key"], ["Value"]];
 
@@ -148,8 +173,13 @@ async function toggle(topic, row, key) {
   const state = { source: { topic, partition: row.partition, offset: row.offset, digest: row.digest } };
   opened.set(key, state);
   redraw();
+  await loadRecord(state);
+}
+
+async function loadRecord(state) {
   try {
     state.record = await apiGet("record", state.source);
+    state.error = null;
   } catch (error) {
     state.error = error;
   }
@@ -172,8 +202,9 @@ function details(state, keyView, cluster) {
   ];
 }
 
-function emptyState({ cursor, query }) {
+function emptyState({ cursor, query, offline_partitions: offline }) {
   if (cursor) return empty("No matches so far.");
+  if (offline > 0) return empty("Nothing to show so far.", "The partitions that were not read may have such records.");
   if (query.field?.trim())
     return empty(
       query.search ? "No record matches both the search and the field." : "No record matches the field.",
@@ -196,8 +227,8 @@ function pager(page) {
     page.isLoading = true;
     redraw();
     try {
-      const next = await apiGet("records", { ...query, cursor });
-      Object.assign(page, addCoverage(page, next), { rows: [...page.rows, ...next.rows], isExtended: true });
+      Object.assign(page, await withNextPage(page, query));
+      if (extension.hash === page.hash) extension.pages++;
     } catch (error) {
       showNotice(error.message);
     }

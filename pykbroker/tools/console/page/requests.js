@@ -13,8 +13,8 @@ const opened = new Map(); // The loaded request or the error, by request number.
 export const requests = {
   title: () => "Requests",
   refreshMs: 2000,
-  /** New requests would move the rows of the later pages. */
-  isPaused: ({ from }) => from > 0,
+  /** New requests would move an opened row, and the rows of the later pages. */
+  isPaused: ({ from, rows }) => from > 0 || rows.some((row) => opened.has(row.number)),
   load: ({ values }, signal) => apiGet("requests", values, signal),
   draw({ all, fitting, from, rows }, { values }) {
     const onchange = (event) => setQuery({ polls: event.target.checked ? "1" : "", from: "" });

@@ -70,12 +70,14 @@ function onNavigate() {
     // Keyboard and screen reader users start at the new content. On the first load, a browser would outline it for all users.
     if (!isFirst && document.activeElement === document.body)
       element("content").focus({ preventScroll: true });
-  }
+  } else redraw();
   refresh();
 }
 
 /** Reload the view's data, and schedule the next refresh. */
-export async function refresh() {
+export const refresh = () => load({ isAutomatic: false });
+
+async function load({ isAutomatic }) {
   loading.abort();
   clearTimeout(timer);
   const controller = (loading = new AbortController());
@@ -85,7 +87,8 @@ export async function refresh() {
     cluster = await apiGet("cluster", {}, controller.signal);
     const loaded = await view.load(route, controller.signal);
     if (controller !== loading) return;
-    [data, lastError, loadedMs] = [loaded, null, startMs];
+    // The user may have paused the view while it was loading, for example by opening a row.
+    if (!(isAutomatic && isPaused())) [data, lastError, loadedMs] = [loaded, null, startMs];
   } catch (error) {
     if (controller !== loading) return;
     lastError = error instanceof ApiError ? error : new ApiError(String(error), "bug");
@@ -106,7 +109,7 @@ const isPaused = () => Boolean(data && !lastError && (!view.refreshMs || view.is
 function scheduleRefresh(delayMs) {
   timer = setTimeout(() => {
     if (document.hidden || isPaused()) scheduleRefresh(delayMs);
-    else refresh();
+    else load({ isAutomatic: true });
   }, delayMs);
 }
 

@@ -2,8 +2,9 @@
 
     http://127.0.0.1:8081         https://user:password@registry.example.org/path
 
-Schemas are cached by ID, since an ID never gets another schema. The latest version of a subject is cached only briefly. So
-are failures, so that a thousand records do not each wait for a registry that is down.
+Schemas are cached by ID, since a registry never gives an ID to another schema. But a development registry that restarts
+begins again at ID 1, so a caller that runs for long calls `forget_schemas`. The latest version of a subject is cached only
+briefly. So are failures, so that a thousand records do not each wait for a registry that is down.
 """
 
 from __future__ import annotations
@@ -85,16 +86,13 @@ class RegistryClient:
     Args:
         url: The registry, with credentials for Basic authentication if it needs them.
         trust: The TLS context. By default the system's authorities are trusted.
-        keeps_ids: Cache schemas by ID permanently. Turn this off if tests empty the registry.
         token: A bearer token.
 
     Raises:
         ValueError: The URL is invalid.
     """
 
-    def __init__(
-        self, url: str, trust: SSLContext | None = None, keeps_ids: bool = True, token: str = ""
-    ) -> None:
+    def __init__(self, url: str, trust: SSLContext | None = None, token: str = "") -> None:
         parts, self._port = parse_registry_url(url)
         self._url: SplitResult = parts
         self._headers = {"Accept": f"{CONTENT_TYPE}, application/json"}
@@ -104,7 +102,6 @@ class RegistryClient:
             credentials = f"{unquote(parts.username)}:{unquote(parts.password or '')}"
             self._headers["Authorization"] = f"Basic {b64encode(credentials.encode()).decode()}"
         self._trust = trust
-        self._keeps_ids = keeps_ids
         self._clock = SystemClock()
         self._cache: dict[object, tuple[int, Any]] = {}
         """The time and the result of each lookup."""
@@ -116,6 +113,11 @@ class RegistryClient:
         """The URL without credentials."""
         host = self._url.netloc.rpartition("@")[2]
         return f"{self._url.scheme}://{host}{self._url.path}".rstrip("/")
+
+    def forget_schemas(self) -> None:
+        """Start an empty cache. A copy of this client keeps its own."""
+        self._cache = {}
+        self._failures = {}
 
     def by_id(self, schema_id: int | str) -> Schema:
         """Return the schema with an ID or a GUID."""
@@ -265,7 +267,7 @@ class RegistryClient:
         now_ms = self._clock.monotonic_ms()
         if key in self._cache:
             loaded_ms, cached = self._cache[key]
-            if (self._keeps_ids and not isinstance(key, tuple)) or now_ms - loaded_ms < CACHE_TTL_MS:
+            if not isinstance(key, tuple) or now_ms - loaded_ms < CACHE_TTL_MS:
                 return cached  # type: ignore[no-any-return]
         for failed_ms, message, code in filter(None, (self._failures.get(key), self._failures.get(None))):
             if now_ms - failed_ms < CACHE_TTL_MS:

@@ -182,6 +182,14 @@ def encode_message(schema: ProtobufSchema, value: Json, type_name: str | None, n
     raise ValueError("; ".join(reasons[:MAX_REASONS]) or "the schema declares no message")
 
 
+def has_unknown_fields(schema: ProtobufSchema, type_name: str, data: bytes) -> bool:
+    message = new_message(schema, find_message(schema, type_name))
+    message.ParseFromString(data)
+    whole_size = message.ByteSize()
+    message.DiscardUnknownFields()
+    return bool(message.ByteSize() < whole_size)
+
+
 def reason_of(error: Exception) -> str:
     return TOO_DEEP if isinstance(error, RecursionError) else shorten(" ".join(str(error).split()), 400)
 

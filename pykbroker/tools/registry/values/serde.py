@@ -143,6 +143,23 @@ class Payload(NamedTuple):
     data: bytes
     message_type: str | None = None
 
+    def has_unknown_fields(self) -> bool:
+        """Return whether this is a Protobuf message with fields that its schema lacks, and so its JSON too."""
+        if self.message_type is None:
+            return False
+        from pykbroker.tools.registry.values.protobuf_data import has_unknown_fields  # noqa: PLC0415
+
+        return has_unknown_fields(cast("ProtobufSchema", self.schema), self.message_type, self.data)
+
+
+def message_names(schema: Schema) -> list[str]:
+    """Return the full names of the messages that a Protobuf schema declares. Other schemas have none."""
+    if schema.type != "PROTOBUF":
+        return []
+    from pykbroker.tools.registry.values.protobuf_data import message_types  # noqa: PLC0415
+
+    return [name for name, _ in message_types(cast("ProtobufSchema", schema))]
+
 
 def find_payload(source: RegistryClient, part: str, data: bytes, headers: Headers) -> Payload:
     """Raise ValueError if the data names no known schema, or is not a valid Protobuf message of it."""

@@ -37,6 +37,23 @@ def test_preview_writes_nothing_and_is_applied_once(console, broker):
     assert [(each.partition, each.value) for each in broker.records("t")] == [(preview["partition"], b"a")]
 
 
+@pytest.mark.parametrize(
+    ("record", "reason"),
+    [
+        ({"topic": "t", "key": "k", "value": "v" * 1000}, "max.message.bytes=1000"),
+        ({"topic": "t", "value": "v"}, "it has no key"),
+        ({"topic": "__consumer_offsets", "key": "k", "value": "v"}, "is internal"),
+    ],
+)
+def test_preview_rejects_a_record_that_cannot_be_produced(console, broker, record, reason):
+    broker.create_topic("t", config={"cleanup.policy": "compact", "max.message.bytes": 1000})
+    with Cluster.bootstrap(broker.bootstrap_servers, None) as cluster:
+        commit(cluster, "readers", {("t", 0): 0})
+    status, response = call_api(console, "/api/produce", record)
+    assert status == 400
+    assert reason in response["error"]
+
+
 def test_oldest_preview_expires(console, broker, monkeypatch):
     monkeypatch.setattr(pending_changes, "pending", {})
     monkeypatch.setattr(pending_changes, "MAX_PENDING", 2)

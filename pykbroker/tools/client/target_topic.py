@@ -1,4 +1,4 @@
-"""What a target topic accepts, so that a record which it would reject is found before a transaction begins."""
+"""What a topic accepts, so that a record which it would reject is found before a transaction or a confirmation."""
 
 from __future__ import annotations
 

@@ -1,0 +1,69 @@
+"""A development broker restarts with an empty registry, and gives the same ID to another schema."""
+
+from __future__ import annotations
+
+import json
+import subprocess
+import sys
+from contextlib import ExitStack, contextmanager
+
+import pytest
+
+from pykbroker.testing import Broker
+from pykbroker.tools.console.client_pool import ClientPool
+from pykbroker.tools.console.routes import ConsoleApi
+from pykbroker.tools.registry.values.client import RegistryClient, schema_document
+from pykbroker_conformance.harness.process import free_port
+from tests.support.waiting import eventually
+
+FIRST = {"topic": "t", "partition": 0, "offset": 0}
+
+
+@pytest.fixture
+def ports():
+    """Those of the broker and of its registry."""
+    return free_port(), free_port()
+
+
+@contextmanager
+def broker_with_order(ports, *fields):
+    """Its topic has one record, whose two fields have the values 1 and 2."""
+    schema = {"type": "record", "name": "Order", "fields": [{"name": name, "type": "int"} for name in fields]}
+    with Broker(port=ports[0]) as broker:
+        broker.open_schema_registry(ports[1])
+        document = schema_document("AVRO", json.dumps(schema))
+        assert RegistryClient(broker.schema_registry_url).register("t-value", document).id == 1
+        broker.produce("t", b"\0\0\0\0\x01\x02\x04")
+        yield broker
+
+
+def test_console_reads_and_writes_with_the_new_schema(ports):
+    with ClientPool(f"127.0.0.1:{ports[0]}") as pool:
+        api = ConsoleApi(pool, None, may_write=True, schemas=RegistryClient(f"127.0.0.1:{ports[1]}"))
+
+        def shown():
+            return json.loads(api.handle("GET", "record", FIRST)["value"]["decoded"]["text"])
+
+        with broker_with_order(ports, "qty", "cents"):
+            assert shown() == {"qty": 1, "cents": 2}
+        with broker_with_order(ports, "cents", "qty") as broker:
+            assert shown() == {"cents": 1, "qty": 2}
+            edit = {"topic": "t", "like": FIRST, "value": {"schema": '{"qty": 5, "cents": 7}'}}
+            api.handle("POST", "apply", {"change": api.handle("POST", "produce", edit)["change"]})
+            assert broker.records("t")[1].value == b"\0\0\0\0\x01\x0e\x0a"
+
+
+def test_consume_decodes_with_the_new_schema(ports, tmp_path):
+    output = tmp_path / "output"
+    line = f"consume t --bootstrap-server 127.0.0.1:{ports[0]} --schema-registry 127.0.0.1:{ports[1]}"
+    with ExitStack() as stack:
+        with broker_with_order(ports, "qty", "cents"):
+            file = stack.enter_context(output.open("w"))
+            command = [sys.executable, "-m", "pykbroker", *line.split()]
+            consumer = stack.enter_context(subprocess.Popen(command, stdout=file, stderr=file))
+            stack.callback(consumer.kill)
+            eventually(lambda: '{"qty": 1, "cents": 2}' in output.read_text())
+        eventually(lambda: "All brokers are down" in output.read_text())
+        with broker_with_order(ports, "cents", "qty") as broker:
+            broker.produce("t", b"\0\0\0\0\x01\x06\x08")
+            eventually(lambda: '{"cents": 3, "qty": 4}' in output.read_text(), what=output.read_text)
