@@ -35,6 +35,14 @@ from tests.support.processes.systemd_nodes import (
 )
 from tests.support.waiting import DEADLINE_S, eventually
 
+# These have samples only for a damaged replica, or when a size limit is reached. The tests of those incidents check them.
+INCIDENT_METRICS = {
+    "pykbroker_log_damaged",
+    "pykbroker_log_dir_limit_blocked_topic",
+    "pykbroker_log_dir_limit_overtaken_group",
+    "pykbroker_log_dir_limit_trimmed_topic",
+}
+
 
 def test_upgrade_is_tested_from_every_earlier_release() -> None:
     """The newest section of the changelog is exempt, because a commit cannot name its own hash."""
@@ -210,5 +218,6 @@ def check_alert_metrics(machines: SystemdNodes, ca: str) -> None:
     (group,) = yaml.safe_load((DEPLOY / "alerts.yml").read_text())["groups"]
     names = {name for rule in group["rules"] for name in re.findall(r"(?:kafka|pykbroker)_\w+", rule["expr"])}
     assert names
-    names.remove("pykbroker_log_damaged")  # Only a damaged replica has a sample.
-    eventually(lambda: names <= metric_names(machines))
+    assert names > INCIDENT_METRICS
+    names -= INCIDENT_METRICS
+    eventually(lambda: names <= metric_names(machines), what=lambda: str(names - metric_names(machines)))
