@@ -19,7 +19,7 @@ from pykbroker.cli.records.partitioner_option import PARTITIONER
 from pykbroker.cli.records.selection_options import TOPICS, UNTIL, WHERE
 from pykbroker.tools.client.errors import CommandError, print_notice
 from pykbroker.tools.client.key_placement import KeyPlacer, Placement
-from pykbroker.tools.client.topic_lookup import await_leaders, select_partitions
+from pykbroker.tools.client.topic_lookup import await_leaders, partitions_by_key, select_partitions
 from pykbroker.tools.client.topic_patterns import find_topics
 from pykbroker.tools.copying.copy_run import CopyRun
 from pykbroker.tools.copying.expiry import ExpiryCheck
@@ -104,6 +104,7 @@ def copy(
         cluster, [select_partitions(each, partitions) for each in find_topics(cluster, arguments)]
     )
     require_other_target(topics, target)
+    skips.require_among(partitions_by_key(topics))
     steps = SourceSteps(
         cluster, selection, Router(cluster, Route(target, placer, dropped_headers, headers)), skips
     )

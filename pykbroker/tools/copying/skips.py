@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 
 from pykbroker.tools.client import TopicPartition
 from pykbroker.tools.client.errors import CommandError
@@ -25,6 +25,12 @@ class Skips:
                 )
             topic, number, first, last = match.groups()
             self.ranges.setdefault((topic, int(number)), []).append(range(int(first), int(last or first) + 1))
+
+    def require_among(self, sources: Collection[TopicPartition]) -> None:
+        """Reject a mistyped partition, because the record that the user meant would be copied."""
+        for tp in self.ranges:
+            if tp not in sources:
+                raise CommandError(f"--skip: {format_partition(tp)} is not one of the source's partitions", 2)
 
     def has(self, tp: TopicPartition, offset: int) -> bool:
         return any(offset in each for each in self.ranges.get(tp, ()))

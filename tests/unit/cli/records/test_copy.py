@@ -9,6 +9,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from pykbroker.tools.client import target_topic
 from pykbroker.tools.client.cluster import Cluster
 from pykbroker.tools.client.partitioner import partition_for_key
 from pykbroker.tools.client.read_ends import readable_ends, require_stable
@@ -16,7 +17,7 @@ from pykbroker.tools.client.record_reader import RecordReader
 from pykbroker.tools.client.record_writer import RecordWriter
 from pykbroker.tools.client.topic_lookup import require_topics
 from pykbroker.tools.client.transactional_producer import TransactionalProducer
-from pykbroker.tools.copying import copy_run, targets
+from pykbroker.tools.copying import copy_run
 from pykbroker.tools.copying.origins import find_origin
 from wire.records.batch import Codec
 from wire.records.record import Record
@@ -238,7 +239,7 @@ def test_rejected_record_is_named(run, broker, monkeypatch, settings, bad, knows
     good = [Record(0, OLD_MS, b"k%d" % number, b"%d" % number) for number in range(6)]
     write(broker, "source", [*good[:3], bad or Record(0, OLD_MS, None, b"no key"), *good[3:]])
     if not knows_settings:
-        monkeypatch.setattr(targets, "describe_topic_configs", lambda *_: {})
+        monkeypatch.setattr(target_topic, "describe_topic_configs", lambda *_: {})
 
     assert "source-0 at offset 3 cannot be copied" in run(*PLAIN, "--execute").err
     assert numbers(broker, "target") == [[0, 1, 2]]
@@ -246,6 +247,14 @@ def test_rejected_record_is_named(run, broker, monkeypatch, settings, bad, knows
     assert aborted_count == (0 if knows_settings else 3)
     assert run(*PLAIN, "--skip", "source-0:3", "--execute").code == 0
     assert numbers(broker, "target") == [[0, 1, 2, 3, 4, 5]]
+
+
+@pytest.mark.parametrize("partition", ["sorce-0", "source-9"])
+def test_mistyped_skip_copies_nothing(run, broker, plain, partition):
+    write(broker, "source", [Record(0, OLD_MS, None, b"0")])
+    done = run(*PLAIN, "--skip", f"{partition}:0", "--execute")
+    assert (done.code, broker.records("target")) == (2, [])
+    assert f"{partition} is not one of the source's partitions" in done.err
 
 
 def test_records_that_were_deleted_before_the_job_read_them_are_named(run, broker, plain, tmp_path):
