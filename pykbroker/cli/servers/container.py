@@ -18,7 +18,7 @@ from collections.abc import Sequence
 DEV = ("dev", "--control", "127.0.0.1:9090")
 DEV_OPTIONS = (
     *("--console", "--control", "--env-file", "--kerberos", "--port"),
-    *("--records", "--records-as", "--key-column", "--key-separator", "--partitioner"),
+    *("--records", "--records-as", "--key-column", "--key-separator", "--partitioner", "--reencode"),
     *("--compose", "--image-family", "--profile", "--service", "--skip"),
 )
 """The options that `serve` lacks."""

@@ -78,7 +78,7 @@ def test_schemas_and_failures_are_cached() -> None:
     for _ in range(3):
         assert deserialize(source, "value", b"\0\0\0\0\x01\x02").value == 1
         result = deserialize(source, "value", b"\0\0\0\0\x09\x02")
-        assert result == ("\0\0\0\0\t\x02", 9, "not result")
+        assert result == ("\0\0\0\0\t\x02", 9, "not result", True)
     assert source.requests == ["/schemas/ids/1", "/schemas/ids/9"]
     assert source.name == "http://registry.example:81/x"
 
