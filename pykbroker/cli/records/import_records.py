@@ -103,6 +103,11 @@ def import_records(
         raise CommandError(
             f"{form.spell(form.form)} stores the text of the file, so it takes no encoding", exit_code=2
         )
+
+    # The environment variable is set for other commands too. Alone, it must not change the imported bytes, or make a
+    # restore depend on a registry.
+    if not reencode and not schemas.are_on_command_line():
+        schemas = SchemaOptions()
     registry = registry_client(schemas.registry)
     if reencode and registry is None:
         raise CommandError("--reencode needs the target's registry; give --schema-registry URL", exit_code=2)

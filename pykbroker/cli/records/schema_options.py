@@ -5,6 +5,9 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING
 
+import click
+from click.core import ParameterSource
+
 from pykbroker.cli.common.decoded_records import REGISTRY_VARIABLE, registry_client, schema_registry
 from pykbroker.cli.common.options import Options, flag, option
 from pykbroker.tools.client.errors import CommandError, print_notice
@@ -31,6 +34,11 @@ class SchemaOptions(Options):
     key_message: str | None = option("NAME", "The same for keys.")
     plain_key: bool = flag("Write keys as text, even if the subject TOPIC-key exists.")
     skip_conditions: bool = flag("Write although a schema has CONDITION rules, which pykbroker cannot check.")
+
+    def are_on_command_line(self) -> bool:
+        """Return whether any of these options was given. The environment variable alone does not count."""
+        context = click.get_current_context()
+        return any(context.get_parameter_source(name) is ParameterSource.COMMANDLINE for name in vars(self))
 
     def serializers(self, topic: str, has_keys: bool) -> tuple[Encode | None, Encode | None]:
         """Register the given schemas. Return the serializers of keys and values, or None for plain text."""

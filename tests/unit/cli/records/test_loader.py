@@ -177,6 +177,20 @@ def test_import_without_a_registry_reports_the_ids(run, export):
     assert (done.code, done.err.count("keep the schema IDs of the file (1)")) == (0, 1)
 
 
+def test_registry_variable_alone_does_not_affect_an_import(run, broker, tmp_path, monkeypatch):
+    broker.produce("orders", None, schema=schema(tmp_path / "order.avsc", "id"))
+    monkeypatch.setenv("PYKBROKER_SCHEMA_REGISTRY", broker.schema_registry_url)
+    (path := tmp_path / "a.jsonl").write_text('{"value": {"id": 7}}')
+    assert run("import", str(path), "--topic", "orders", "--append").code == 0
+    assert stored(broker)[1:] == [(None, b'{"id": 7}')]
+
+
+def test_reencoding_uses_the_registry_variable(run, broker, export, monkeypatch):
+    monkeypatch.setenv("PYKBROKER_SCHEMA_REGISTRY", broker.schema_registry_url)
+    assert run("import", str(export), "--topic", "orders", "--reencode").code == 0
+    assert stored(broker, decoded=True) == [(None, ORDER)]
+
+
 def test_verified_id_is_not_reported(run, broker, tmp_path):
     broker.produce("orders", ORDER, schema=schema(tmp_path / "order.avsc", *ORDER))
     registry = ["--schema-registry", broker.schema_registry_url]
