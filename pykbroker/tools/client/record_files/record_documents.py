@@ -201,7 +201,10 @@ def encode_exported(document: Document, topic: str, part: str, state: ImportStat
         state.found_ids.add(topic, part, None if is_nested_json(cell) else bytes_of(cell, part), decoded)
         return None
     if encode is None:
-        raise ValueError(f"decoded_{part} cannot be encoded, because there is no schema for {topic}-{part}")
+        raise ValueError(
+            f"decoded_{part} cannot be encoded, because there is no schema for {topic}-{part};"
+            f" register one, or add a file such as {topic}-{part}.avsc to the folder of --records"
+        )
     return Encoded(encode(decoded.encode()))
 
 

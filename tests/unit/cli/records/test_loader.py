@@ -167,7 +167,8 @@ def test_load_refuses_an_id_that_means_another_schema(broker, export):
 
 def test_reencoding_needs_a_schema(export):
     with pytest.raises(
-        StartError, match="line 1: decoded_value cannot be encoded, because there is no schema"
+        StartError,
+        match=r"line 1: decoded_value cannot be encoded, because there is no schema.* orders-value\.avsc ",
     ):
         StartupData([str(export)], 0, RecordForm(reencode=True))
 
