@@ -23,6 +23,7 @@ from collections import Counter
 from functools import cache
 from itertools import count
 from typing import Any
+from uuid import UUID
 
 from google.protobuf.descriptor import FieldDescriptor
 
@@ -64,6 +65,16 @@ LOGICAL = {
     "string": ["uuid"],
     "bytes": ["decimal", "big-decimal"],
 }
+FIRST_SECOND, END_SECOND = -62_135_596_800, 253_402_300_800  # of the years 1 to 9999
+TIME_RANGES = {
+    "date": range(FIRST_SECOND // 86_400, END_SECOND // 86_400),
+    "time-millis": range(86_400 * 10**3),
+    "time-micros": range(86_400 * 10**6),
+    "timestamp-millis": range(FIRST_SECOND * 10**3, END_SECOND * 10**3),
+    "timestamp-micros": range(FIRST_SECOND * 10**6, END_SECOND * 10**6),
+    "local-timestamp-millis": range(FIRST_SECOND * 10**3, END_SECOND * 10**3),
+}
+"""The values that deserializers accept. All of timestamp-nanos are valid."""
 SCALARS = "double float int32 int64 uint32 uint64 sint64 fixed64 sfixed32 bool string bytes Color All"
 WELL_KNOWN = "Any Timestamp Duration Struct Value ListValue Empty Int64Value FloatValue BytesValue BoolValue"
 JSON_SCHEMAS = [
@@ -150,6 +161,12 @@ def random_avro_data(rng: random.Random, kind: AvroType, depth: int = 0) -> byte
         return (encode_varint(len(keys)) + items if keys else b"") + b"\0"
     if isinstance(kind, Enum):
         return encode_varint(rng.randrange(len(kind.symbols)))
+    logical = kind.properties.get("logicalType")
+    if logical in TIME_RANGES:
+        valid = TIME_RANGES[logical]
+        return encode_varint(rng.choice([rng.choice(valid), valid[0], valid[-1], 0]))
+    if (kind.kind, logical) == ("string", "uuid"):
+        return sized(str(UUID(bytes=rng.randbytes(16))).encode())
     if kind.kind in ("int", "long"):
         return encode_varint(random_integer(rng, 32 if kind.kind == "int" else 64))
     if kind.kind in ("float", "double"):
@@ -157,7 +174,7 @@ def random_avro_data(rng: random.Random, kind: AvroType, depth: int = 0) -> byte
     if kind.kind in ("null", "boolean"):
         return b"" if kind.kind == "null" else bytes([rng.randrange(2)])
     size = kind.size if isinstance(kind, Fixed) else None
-    if kind.properties.get("logicalType") == "decimal" and size != 0:
+    if logical == "decimal" and size != 0:
         unscaled = rng.randrange(10 ** min(kind.properties["precision"], 4 if size else 38)) * rng.choice(
             [1, -1]
         )
