@@ -370,7 +370,7 @@ class Broker(DataApi):
 
     @property
     def race_hits(self) -> list[RaceHit]:
-        """With `races`, a `RaceHit` for each request that saw the state from before a change, oldest first."""
+        """The requests that saw the state from before a change, oldest first. It is empty without `races`."""
         return [*self._race_hits]
 
     def reset_races(self) -> None:

@@ -43,7 +43,8 @@ def size_limit_warning(cluster: Cluster, kind: int, name: str, changes: Changes)
     source = CLUSTER_SOURCE if only_node is None else BROKER_SOURCE
     sentences: list[str] = []
     try:
-        for node in cluster.nodes() if only_node is None else [only_node]:
+        nodes = cluster.nodes() if only_node is None else [only_node]
+        for node in nodes:
             limit_bytes = _limit_after_change(cluster, node, source, changes[SETTING])
             if limit_bytes >= 0:
                 sentences += _describe_effects(cluster, node, limit_bytes)

@@ -37,9 +37,9 @@ class Skips:
 
     def first_unskipped(self, tp: TopicPartition, offset: int) -> int:
         """Return the first offset from this one on that is not skipped."""
-        for each in sorted(self.ranges.get(tp, ()), key=lambda each: each.start):
-            if offset in each:
-                offset = each.stop
+        for skipped in sorted(self.ranges.get(tp, ()), key=lambda skipped: skipped.start):
+            if offset in skipped:
+                offset = skipped.stop
         return offset
 
 
