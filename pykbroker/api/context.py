@@ -4,7 +4,7 @@ A `Context` describes one request, and its `ClientState` has what lasts as long 
 context for its next request, so a handler must not keep it after it has responded. Only a pipelined request is still under
 way then: it keeps its context, and the next request gets a new one.
 
-The context's coroutine methods are the ways in which a handler can wait before it has a task (eager.py).
+The context's coroutine methods are the ways in which a handler can wait before it has a task (api/dispatching/eager.py).
 
 Kafka counterpart: RequestContext.
 """
@@ -15,9 +15,9 @@ from collections.abc import Awaitable, Callable, Coroutine
 from functools import partial
 from typing import TYPE_CHECKING, Any, Protocol, TypeVar, TypeVarTuple
 
-from pykbroker.api.delayed_operations import DelayedOperation
-from pykbroker.api.eager import move_to_task
-from pykbroker.api.long_requests import RequestThreads, Steps, run_cooperatively, run_inline
+from pykbroker.api.delayed.delayed_operations import DelayedOperation
+from pykbroker.api.dispatching.eager import move_to_task
+from pykbroker.api.dispatching.long_requests import RequestThreads, Steps, run_cooperatively, run_inline
 from pykbroker.base.machine.time_slice import TimeSlice
 from pykbroker.core.security.operations import AclOperation, ResourceType
 from pykbroker.server.controller.topic_admin import no_quota
@@ -51,7 +51,7 @@ Handler = Callable[["Context", Any], Coroutine[object, None, HandlerResult]]
 
 
 class HandlerQuotas(Protocol):
-    """The part of a request's quota accounting that handlers use. `QuotaUsage` in request_quotas.py describes it."""
+    """The part of a request's quota accounting that handlers use (`QuotaUsage` in api/quotas/request_quotas.py)."""
 
     @property
     def has_mutation_quota(self) -> bool: ...
@@ -74,7 +74,8 @@ class ClientState:
             them for this client.
         fetch_waiter: The waiter of the last cached Fetch, which may still be registered with its partitions.
         follower_progress: What the last response reported to a follower that got no fetch session.
-        has_fetched_nothing: The last Fetch found no records, and included a leader that is cut off (stranded_clients.py).
+        has_fetched_nothing: The last Fetch found no records, and included a leader that is cut off
+            (api/metadata/stranded_clients.py).
         rejected_by: Such a leader, if it has rejected a request since the last Metadata request.
         is_served_alone: The connection has used a partition of which this broker is the only ISR member.
         first_request_ms: The monotonic time of the connection's first request.
@@ -168,7 +169,7 @@ class Context:
     def allows(self, operation: AclOperation, kind: ResourceType, name: str) -> bool:
         """Return whether the client may perform the operation on the resource.
 
-        Handlers need this only for resources that the request does not name. authorization.py has
+        Handlers need this only for resources that the request does not name. api/security/authorization.py has
         already checked the others.
         """
         rights = self.broker.client_authorizer

@@ -4,9 +4,9 @@
               '-------- or a cache --------'
 
 Every request takes these steps in `Dispatcher.serve`. Authorization, metrics and fault injection add their hooks to
-the steps of an API version at its first request (bound_apis.py). `account` charges the quotas, sets the throttle time
-and notifies the observers. The handler starts without a task (eager.py). If it has to wait, the last two steps run
-when it has finished.
+the steps of an API version at its first request (api/dispatching/bound_apis.py). `account` charges the quotas, sets the
+throttle time and notifies the observers. The handler starts without a task (api/dispatching/eager.py). If it has to wait,
+the last two steps run when it has finished.
 
 An unsupported API key or version, or a body that cannot be parsed, closes the connection with one log line (ProtocolError),
 because such a client could not read any response. The exception is an ApiVersions request that is too new (KIP-511): its
@@ -27,7 +27,11 @@ from copy import copy
 from functools import partial
 from typing import TYPE_CHECKING, Any, cast
 
-from pykbroker.api.bound_apis import (
+from pykbroker.api.context import ClientState, Context
+from pykbroker.api.controller.forwarding import handle_on_controller
+from pykbroker.api.delayed.delayed_operations import DelayedOperation
+from pykbroker.api.delayed.purgatory import DelayedRequest, Purgatory
+from pykbroker.api.dispatching.bound_apis import (
     LARGE_REQUEST_BYTES,
     PARSE_ERRORS,
     BoundApi,
@@ -41,18 +45,14 @@ from pykbroker.api.bound_apis import (
     frame_response,
     unsupported_version_frame,
 )
-from pykbroker.api.cached_metadata import CachedMetadata
-from pykbroker.api.context import ClientState, Context
-from pykbroker.api.delayed_operations import DelayedOperation
-from pykbroker.api.eager import start as start_eagerly
+from pykbroker.api.dispatching.eager import start as start_eagerly
+from pykbroker.api.dispatching.long_requests import RequestThreads, use_and_free
+from pykbroker.api.dispatching.request_sizes import APIS_WITH_PAYLOADS, size_without_payloads
 from pykbroker.api.error_codes import client_error
-from pykbroker.api.forwarding import handle_on_controller
-from pykbroker.api.long_requests import RequestThreads, use_and_free
-from pykbroker.api.produce_pipeline import ProducePipeline
-from pykbroker.api.purgatory import DelayedRequest, Purgatory
-from pykbroker.api.recovering_logs import TIMEOUT_FIELDS, handle_after_recovery
-from pykbroker.api.request_costs import RequestCost, TimedAwaitable
-from pykbroker.api.request_sizes import APIS_WITH_PAYLOADS, size_without_payloads
+from pykbroker.api.metadata.cached_metadata import CachedMetadata
+from pykbroker.api.partitions.recovering_logs import TIMEOUT_FIELDS, handle_after_recovery
+from pykbroker.api.producing.produce_pipeline import ProducePipeline
+from pykbroker.api.quotas.request_costs import RequestCost, TimedAwaitable
 from pykbroker.api.served_versions import BY_KEY, DESCRIBE_QUORUM, Api
 from pykbroker.base.machine.transport import Buffer
 from pykbroker.base.program_log import RepetitionCounter, get_logger
@@ -67,7 +67,7 @@ from wire.schema import WireStruct
 
 if TYPE_CHECKING:
     from pykbroker.api.producing.acks import DelayedProduce
-    from pykbroker.api.request_quotas import QuotaMeter, QuotaUsage
+    from pykbroker.api.quotas.request_quotas import QuotaMeter, QuotaUsage
     from pykbroker.api.services import Services
 
 logger = get_logger(__name__)

@@ -94,7 +94,7 @@ RULES: Mapping[str, tuple[ErrorCodeFallback, ...]] = {
     "OffsetCommit": (LOG_UNAVAILABLE, unknown_group(below=9)),
     "OffsetFetch": (
         ErrorCodeFallback((UNAVAILABLE, NOT_COORDINATOR, STORAGE_ERROR), LOADING),
-    ),  # see offset_fetches.py
+    ),  # see api/groups/offset_fetches.py
     "JoinGroup": (REDISCOVER_COORDINATOR,),  # Sarama treats COORDINATOR_NOT_AVAILABLE as fatal
     "SyncGroup": (REDISCOVER_COORDINATOR, ErrorCodeFallback((LOADING,), ErrorCode.REBALANCE_IN_PROGRESS)),
     # The member need not react to a loading coordinator: its session restarts when the group is loaded.

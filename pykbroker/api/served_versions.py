@@ -4,8 +4,8 @@ ApiVersions and docs/generated/protocol.md are derived from this table. A versio
 implemented. An API's name selects its key in wire/api_keys.py, its message module and its handler module. The two
 modules are imported at its first request to keep startup fast.
 
-Each row has the name, the lowest and the highest version, and the permissions (operations.py). The rows are ordered by
-key. If there is an authorizer, authorization.py checks the permissions before the handler is called.
+Each row has the name, the lowest and the highest version, and the permissions (api/security/operations.py). The rows are
+ordered by key. If there is an authorizer, api/security/authorization.py checks the permissions before the handler is called.
 
 Kafka counterpart: ApiKeys.
 """
@@ -16,7 +16,7 @@ from collections.abc import Callable
 from importlib import import_module
 from typing import TYPE_CHECKING
 
-from pykbroker.api.operations import (
+from pykbroker.api.security.operations import (
     AclOperation,
     RequiredPermission,
     ResourceType,
@@ -155,7 +155,7 @@ APIS = (
     Api("DescribeLogDirs", 0, 5, DESCRIBE.on(CLUSTER)),
     Api("SaslAuthenticate", 0, 2),
     Api("CreatePartitions", 0, 3, ALTER.on(TOPIC)),
-    # The token handlers authorize requests themselves (delegation_tokens.py).
+    # The token handlers authorize requests themselves (api/security/delegation_tokens.py).
     Api("CreateDelegationToken", 0, 3),
     Api("RenewDelegationToken", 0, 2),
     Api("ExpireDelegationToken", 0, 2),

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Protocol
 
 if TYPE_CHECKING:
-    from pykbroker.api.client_authorizer import ClientAuthorizer
+    from pykbroker.api.security.client_authorizer import ClientAuthorizer
     from pykbroker.base.machine.clock import Clock
     from pykbroker.base.machine.world import World
     from pykbroker.config.broker import BrokerConfig

@@ -162,7 +162,7 @@ class Broker(BrokerComponents):
 
     async def _report_overtaken_groups(self) -> None:
         await self.upkeep.group_losses.has_unchecked.wait()
-        from pykbroker.api.overtaken_groups import OvertakenGroups  # noqa: PLC0415
+        from pykbroker.api.groups.overtaken_groups import OvertakenGroups  # noqa: PLC0415
 
         await OvertakenGroups(self).run()
 

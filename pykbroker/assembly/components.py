@@ -15,11 +15,11 @@ from typing import TYPE_CHECKING
 
 import trio
 
-from pykbroker.api.bound_apis import HandlerWrapper
+from pykbroker.api.controller.waiting_admin_clients import WaitingAdminClients
 from pykbroker.api.dispatch import Dispatcher
-from pykbroker.api.dispatchers import new_dispatcher
-from pykbroker.api.member_connections import track_member_connections
-from pykbroker.api.waiting_admin_clients import WaitingAdminClients
+from pykbroker.api.dispatching.bound_apis import HandlerWrapper
+from pykbroker.api.dispatching.dispatchers import new_dispatcher
+from pykbroker.api.groups.member_connections import track_member_connections
 from pykbroker.assembly.security import BrokerSecurity
 from pykbroker.base.machine.clock import ClockJumpDetector
 from pykbroker.base.machine.files import max_open_files
@@ -66,7 +66,7 @@ from zk.data import KeeperState
 from zk.database import Database
 
 if TYPE_CHECKING:
-    from pykbroker.api.client_authorizer import ClientAuthorizer
+    from pykbroker.api.security.client_authorizer import ClientAuthorizer
     from pykbroker.base.machine.network import ListeningSocket
     from pykbroker.config.broker import BrokerConfig
     from pykbroker.config.kraft_quorum import QuorumPlan

@@ -12,7 +12,7 @@ from functools import partial
 import trio
 
 from pykbroker.api.dispatch import Dispatcher
-from pykbroker.api.request_costs import RequestCost
+from pykbroker.api.quotas.request_costs import RequestCost
 from pykbroker.base.machine.clock import Clock
 from pykbroker.base.program_log import get_logger
 

@@ -26,10 +26,10 @@ if TYPE_CHECKING:
 
     import trio
 
-    from pykbroker.api.bound_apis import HandlerWrapper
-    from pykbroker.api.client_authorizer import ClientAuthorizer
     from pykbroker.api.dispatch import Dispatcher
-    from pykbroker.api.request_quotas import QuotaMeter
+    from pykbroker.api.dispatching.bound_apis import HandlerWrapper
+    from pykbroker.api.quotas.request_quotas import QuotaMeter
+    from pykbroker.api.security.client_authorizer import ClientAuthorizer
     from pykbroker.api.services import Services
     from pykbroker.base.machine.poller import Poller
     from pykbroker.base.machine.world import World
@@ -181,7 +181,7 @@ class BrokerSecurity:
         mechanisms = self._sasl_mechanisms.get(listener)
         if mechanisms is None:
             return None
-        from pykbroker.api.authentication import SaslServerAuthenticator  # noqa: PLC0415
+        from pykbroker.api.security.authentication import SaslServerAuthenticator  # noqa: PLC0415
 
         return SaslServerAuthenticator(broker, dispatcher, mechanisms)
 
@@ -246,8 +246,8 @@ class BrokerSecurity:
             return
         around = list(self._wrappers)
         if self.authorizer is not None:
-            from pykbroker.api.authorization import authorization_wrapper  # noqa: PLC0415
-            from pykbroker.api.client_authorizer import ClientAuthorizer  # noqa: PLC0415
+            from pykbroker.api.security.authorization import authorization_wrapper  # noqa: PLC0415
+            from pykbroker.api.security.client_authorizer import ClientAuthorizer  # noqa: PLC0415
 
             config = self._static_config  # A race changes decisions later than the ACLs.
             remembers = config.text("pykbroker.codec") != "construct" and not config.boolean(
@@ -294,7 +294,7 @@ class BrokerSecurity:
         for entity, config in changed.items():
             self._client_quotas.update_entity(entity, config)
         if self._client_quotas.has_quotas != (self.quotas is not None):
-            from pykbroker.api.request_quotas import QuotaMeter  # noqa: PLC0415
+            from pykbroker.api.quotas.request_quotas import QuotaMeter  # noqa: PLC0415
 
             are_set = self._client_quotas.has_quotas
             self.quotas = QuotaMeter(self._client_quotas, self._world.clock) if are_set else None

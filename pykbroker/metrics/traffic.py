@@ -13,9 +13,9 @@ from collections.abc import Callable, Iterable, Iterator
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from pykbroker.api.bound_apis import BoundApi, Encoded, Hooks
+from pykbroker.api.dispatching.bound_apis import BoundApi, Encoded, Hooks
 from pykbroker.api.fetching.request import FIRST_WITH_TOPIC_IDS
-from pykbroker.api.operations import is_from_follower
+from pykbroker.api.security.operations import is_from_follower
 from pykbroker.errors import ApiError
 from pykbroker.log.batches.validate import CLIENT, AppendOrigin, ValidatedBatch
 from pykbroker.server.partitions.partition import Partition

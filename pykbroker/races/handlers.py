@@ -13,10 +13,10 @@ from functools import partial
 from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any
 
-from pykbroker.api import named_resources
-from pykbroker.api.bound_apis import BoundApi, Hooks, build_error_response, call_handler
 from pykbroker.api.context import Context
-from pykbroker.api.named_resources import NamedPartition, merge, named_partitions, split, topic_of
+from pykbroker.api.dispatching.bound_apis import BoundApi, Hooks, build_error_response, call_handler
+from pykbroker.api.security import named_resources
+from pykbroker.api.security.named_resources import NamedPartition, merge, named_partitions, split, topic_of
 from pykbroker.core.cluster.image import DEFAULT_ENTITY
 from pykbroker.core.cluster.topics import OFFSETS_TOPIC, TRANSACTION_STATE_TOPIC
 from pykbroker.core.cluster.znodes import sanitize

@@ -6,8 +6,8 @@ from collections.abc import Iterable
 from functools import cache
 from typing import Any
 
-from pykbroker.api import named_resources
-from pykbroker.api.named_resources import GROUP_KEY_TYPE, TOPIC_RESOURCE, TRANSACTION_KEY_TYPE
+from pykbroker.api.security import named_resources
+from pykbroker.api.security.named_resources import GROUP_KEY_TYPE, TOPIC_RESOURCE, TRANSACTION_KEY_TYPE
 from pykbroker.api.served_versions import APIS
 from wire.schema import Array, Group
 

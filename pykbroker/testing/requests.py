@@ -9,8 +9,8 @@ from dataclasses import asdict, dataclass
 from difflib import get_close_matches
 from typing import Any
 
-from pykbroker.api import named_resources
-from pykbroker.api.named_resources import NamedPartition, TopicNames
+from pykbroker.api.security import named_resources
+from pykbroker.api.security.named_resources import NamedPartition, TopicNames
 from pykbroker.api.served_versions import APIS as SERVED
 from pykbroker.server.peers.client_ids import is_broker_client
 from pykbroker.testing.arguments import check_type

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 
-from pykbroker.api.named_resources import TopicNames
+from pykbroker.api.security.named_resources import TopicNames
 from pykbroker.core.cluster.versioned_dict import changed_keys
 
 SPARE_NAMES = 1000

@@ -10,7 +10,7 @@ from random import Random
 
 import pytest
 
-from pykbroker.api.long_requests import run_inline
+from pykbroker.api.dispatching.long_requests import run_inline
 from pykbroker.base.text.re2_classes import POSIX_CLASSES, RARE_CASE_VARIANTS, UNICODE_CLASSES
 from pykbroker.core.patterns import compile_pattern
 from pykbroker_conformance.harness.fetched import Unavailable

@@ -10,7 +10,7 @@ import pytest
 import trio
 import trio.testing
 
-from pykbroker.api.waiting_admin_clients import WaitingAdminClients
+from pykbroker.api.controller.waiting_admin_clients import WaitingAdminClients
 from tests.support.waiting import DEADLINE_S
 
 

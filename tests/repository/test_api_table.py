@@ -39,7 +39,7 @@ def test_rows_are_sorted_and_unique() -> None:
 def test_every_api_declares_its_permissions() -> None:
     """Kafka needs no permission for six of the exceptions, and the delegation token handlers authorize their own requests.
 
-    tests/unit/api/test_authorization.py checks the declared permissions against real requests.
+    tests/unit/api/security/test_authorization.py checks the declared permissions against real requests.
     """
     tokens = {f"{verb}DelegationToken" for verb in ("Create", "Renew", "Expire", "Describe")}
     assert {api.name for api in APIS if not api.permissions} == {

@@ -1,4 +1,4 @@
-"""Rule 2 of pykbroker/api/eager.py: no path of an `@eager` function uses Trio before it has a task."""
+"""Rule 2 of pykbroker/api/dispatching/eager.py: no path of an `@eager` function uses Trio before it has a task."""
 
 import ast
 from inspect import iscoroutinefunction

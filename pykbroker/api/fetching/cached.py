@@ -18,16 +18,16 @@ from typing import Any
 
 import trio
 
-from pykbroker.api.bound_apis import BoundApi, Cache, Encoded, ResponseBody
 from pykbroker.api.context import Context
+from pykbroker.api.dispatching.bound_apis import BoundApi, Cache, Encoded, ResponseBody
 from pykbroker.api.fetching.delayed import DelayedFetch, WaitingFetch, must_respond, read_and_respond
 from pykbroker.api.fetching.reading import Findings
 from pykbroker.api.fetching.request import FIRST_WITH_TOPIC_IDS, FIRST_WITH_ZSTD, Fetch
 from pykbroker.api.fetching.responses import response_of, topic_of
 from pykbroker.api.fetching.rows import read_authorizer, read_partition, row_of
-from pykbroker.api.partitions import PARTITION_ERRORS
-from pykbroker.api.recovering_logs import is_unopened
-from pykbroker.api.stranded_clients import record_fetch
+from pykbroker.api.metadata.stranded_clients import record_fetch
+from pykbroker.api.partitions.partition_results import PARTITION_ERRORS
+from pykbroker.api.partitions.recovering_logs import is_unopened
 from pykbroker.core.fetch_sessions import FINAL_EPOCH, NO_SESSION, requested_partitions
 from pykbroker.core.replication.nearest_replica import has_follower_among
 from pykbroker.errors import ApiError

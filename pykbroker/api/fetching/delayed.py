@@ -7,8 +7,8 @@ from typing import Any, TypeVar
 
 import trio
 
-from pykbroker.api.delayed_operations import DelayedOperation
-from pykbroker.api.eager import eager, start
+from pykbroker.api.delayed.delayed_operations import DelayedOperation
+from pykbroker.api.dispatching.eager import eager, start
 from pykbroker.api.fetching.reading import FetchPass, Findings
 from pykbroker.api.fetching.request import Fetch
 from pykbroker.api.fetching.responses import respond

@@ -7,10 +7,10 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from pykbroker.api.eager import eager
+from pykbroker.api.dispatching.eager import eager
 from pykbroker.api.fetching.request import Fetch, has_valid_broker_epoch
 from pykbroker.api.fetching.rows import find_partition, read_authorizer
-from pykbroker.api.partitions import PARTITION_ERRORS
+from pykbroker.api.partitions.partition_results import PARTITION_ERRORS
 from pykbroker.core.fetch_sessions import SessionPartition
 from pykbroker.log.state.epochs import NO_EPOCH
 from pykbroker.server.partitions.follower_tracking import record_follower_fetch

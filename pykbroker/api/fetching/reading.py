@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from pykbroker.api.eager import eager
+from pykbroker.api.dispatching.eager import eager
 from pykbroker.api.fetching.message_sets import MAX_CONVERTED_BYTES, read_message_set
 from pykbroker.api.fetching.request import FIRST_WITH_BATCHES, Fetch
 from pykbroker.api.fetching.rows import (
@@ -25,8 +25,8 @@ from pykbroker.api.fetching.rows import (
     read_partition,
     row_of,
 )
-from pykbroker.api.partitions import PARTITION_ERRORS
-from pykbroker.api.stranded_clients import is_cut_off
+from pykbroker.api.metadata.stranded_clients import is_cut_off
+from pykbroker.api.partitions.partition_results import PARTITION_ERRORS
 from pykbroker.core.fetch_sessions import PartitionResponses, SessionPartition
 from pykbroker.errors import ApiError
 from pykbroker.log.segments.cold_data import IndexLoad

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from pykbroker.api.context import Context
-from pykbroker.api.eager import eager
+from pykbroker.api.dispatching.eager import eager
 from pykbroker.api.fetching.reading import FetchPass
 from pykbroker.api.fetching.request import FIRST_WITH_CURRENT_LEADER, FIRST_WITH_TOPIC_IDS
 from pykbroker.api.fetching.rows import error_row
-from pykbroker.api.partitions import LEADER_ERRORS, node_endpoints
-from pykbroker.api.stranded_clients import record_fetch
+from pykbroker.api.metadata.stranded_clients import record_fetch
+from pykbroker.api.partitions.partition_results import LEADER_ERRORS, node_endpoints
 from pykbroker.core.fetch_sessions import NO_SESSION, PartitionResponses, record_sent
 from pykbroker.errors import ApiError
 from wire.errors import ErrorCode
@@ -57,7 +57,7 @@ def finish_session(fetch_pass: FetchPass) -> tuple[ErrorCode, int, PartitionResp
 
 
 def reject_stranded_consumer(ctx: Context, fetch_pass: FetchPass) -> None:
-    """Apply rule 2 of stranded_clients.py to the last pass of a Fetch."""
+    """Apply rule 2 of api/metadata/stranded_clients.py to the last pass of a Fetch."""
     has_nothing = bool(fetch_pass.cut_off) and not fetch_pass.byte_count
     if has_nothing and ctx.client.has_fetched_nothing:
         error = ApiError(ErrorCode.NOT_LEADER_OR_FOLLOWER)

@@ -9,6 +9,7 @@ from collections.abc import Callable
 
 from pykbroker.api.context import Context
 from pykbroker.api.error_codes import client_code
+from pykbroker.api.fetching.record_memory import read_limits
 from pykbroker.api.fetching.request import (
     FIRST_WITH_BATCHES,
     FIRST_WITH_CURRENT_LEADER,
@@ -17,10 +18,9 @@ from pykbroker.api.fetching.request import (
     FIRST_WITH_ZSTD,
     Fetch,
 )
-from pykbroker.api.operations import AclOperation, ResourceType
-from pykbroker.api.partitions import LEADER_ERRORS, current_leader
-from pykbroker.api.record_memory import read_limits
-from pykbroker.api.stranded_clients import record_rejection
+from pykbroker.api.metadata.stranded_clients import record_rejection
+from pykbroker.api.partitions.partition_results import LEADER_ERRORS, current_leader
+from pykbroker.api.security.operations import AclOperation, ResourceType
 from pykbroker.core.fetch_sessions import SessionPartition
 from pykbroker.core.replication.nearest_replica import preferred_read_replica
 from pykbroker.errors import ApiError
@@ -193,7 +193,8 @@ def preferred_replica_row(
 def read_authorizer(ctx: Context) -> Callable[[str], bool] | None:
     """Return whether a consumer may read a topic, as a predicate, or None if it may read all.
 
-    A consumer is authorized at each read, and not by authorization.py, because a session has topics that its requests omit.
+    A consumer is authorized at each read, and not by api/security/authorization.py, because a session has topics that its
+    requests omit.
     """
     return ctx.topic_authorizer(AclOperation.READ)
 

@@ -6,7 +6,7 @@ Versions: v3 is flexible.
 from __future__ import annotations
 
 from pykbroker.api.context import Context
-from pykbroker.api.eager import eager
+from pykbroker.api.dispatching.eager import eager
 from pykbroker.api.error_codes import client_code
 from pykbroker.core.cluster.topics import OFFSETS_TOPIC
 from pykbroker.core.coordinator_machine import Producer

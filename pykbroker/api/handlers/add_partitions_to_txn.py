@@ -14,7 +14,7 @@ from functools import partial
 from typing import TypeVar
 
 from pykbroker.api.context import Context
-from pykbroker.api.eager import eager
+from pykbroker.api.dispatching.eager import eager
 from pykbroker.api.error_codes import client_code
 from pykbroker.api.transactions import map_concurrently, topic_partitions, unknown_partitions
 from pykbroker.base.machine.time_slice import TimeSlice

@@ -11,7 +11,7 @@ from functools import partial
 from typing import NamedTuple
 
 from pykbroker.api.context import Context
-from pykbroker.api.quota_order import ordered
+from pykbroker.api.quotas.quota_order import ordered
 from pykbroker.base.machine.time_slice import TimeSlice
 from pykbroker.core.controller.duplicate_names import repeated
 from pykbroker.core.security.quota_entities import IP, Entity, QuotaChange, apply_changes, path_of

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from pykbroker.api.context import Context
-from pykbroker.api.partitions import by_topic, error_message_of
+from pykbroker.api.partitions.partition_results import by_topic, error_message_of
 from pykbroker.base.partition_ids import TopicPartition
 from pykbroker.core.controller.assignment import Replicas
 from pykbroker.errors import ApiError

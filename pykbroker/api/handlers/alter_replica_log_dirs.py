@@ -11,8 +11,8 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from pykbroker.api.context import Context
-from pykbroker.api.eager import eager
-from pykbroker.api.long_requests import Steps, run_inline
+from pykbroker.api.dispatching.eager import eager
+from pykbroker.api.dispatching.long_requests import Steps, run_inline
 from pykbroker.errors import ApiError
 from wire.errors import ErrorCode
 from wire.messages.alter_replica_log_dirs import (

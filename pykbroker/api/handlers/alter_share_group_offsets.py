@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from pykbroker.api.context import Context
-from pykbroker.api.group_ids import require_group_id
-from pykbroker.api.sharing import check_share_groups_enabled
+from pykbroker.api.groups.group_ids import require_group_id
+from pykbroker.api.sharing.share_requests import check_share_groups_enabled
 from pykbroker.core.cluster.image import ClusterImage
 from pykbroker.core.groups.share.commands import AlterShareOffsets
 from pykbroker.errors import ApiError

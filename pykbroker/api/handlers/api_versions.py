@@ -16,7 +16,7 @@ from collections.abc import Mapping
 from functools import cache
 
 from pykbroker.api.context import Context
-from pykbroker.api.eager import eager
+from pykbroker.api.dispatching.eager import eager
 from pykbroker.api.served_versions import own_apis
 from pykbroker.core.cluster.features import MAX_LEVELS, MIN_LEVEL
 from wire.api_keys import GET_TELEMETRY_SUBSCRIPTIONS, PUSH_TELEMETRY
@@ -61,7 +61,7 @@ def advertised_to(ctx: Context) -> list[ApiVersion]:
     with_telemetry = ctx.broker.telemetry is not None
     if release is None:
         return own_versions(with_telemetry, ctx.broker.metadata_store.quorum is not None)
-    from pykbroker.api.emulated_versions import advertised_versions  # noqa: PLC0415
+    from pykbroker.api.emulation.emulated_versions import advertised_versions  # noqa: PLC0415
 
     return [
         ApiVersion(api_key=key, min_version=lowest, max_version=highest)
@@ -88,7 +88,7 @@ def add_features(ctx: Context, response: ApiVersionsResponse) -> None:
         supported = {name: (MIN_LEVEL, highest) for name, highest in MAX_LEVELS.items()}
         levels = {name: broker.feature_level(name) for name in MAX_LEVELS}
     else:
-        from pykbroker.api.emulated_versions import finalized_levels  # noqa: PLC0415
+        from pykbroker.api.emulation.emulated_versions import finalized_levels  # noqa: PLC0415
 
         supported = release.supported_features
         levels = finalized_levels(broker, release)

@@ -9,9 +9,9 @@ from collections.abc import Collection, Iterator, Mapping
 from functools import partial
 
 from pykbroker.api.context import Context
-from pykbroker.api.group_descriptions import TopicFilter, authorize_topics, describe_groups, error_row
-from pykbroker.api.group_protocols import check_consumer_protocol
-from pykbroker.api.operations import AclOperation
+from pykbroker.api.groups.group_descriptions import TopicFilter, authorize_topics, describe_groups, error_row
+from pykbroker.api.groups.group_protocols import check_consumer_protocol
+from pykbroker.api.security.operations import AclOperation
 from pykbroker.core.groups.consumer.commands import (
     ConsumerGroupDescription,
     DescribeConsumerGroup,

@@ -9,10 +9,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from pykbroker.api.context import Context
-from pykbroker.api.eager import eager
-from pykbroker.api.group_heartbeats import has_many_topics, heartbeat_response
-from pykbroker.api.group_protocols import check_consumer_protocol
-from pykbroker.api.operations import AclOperation
+from pykbroker.api.dispatching.eager import eager
+from pykbroker.api.groups.group_heartbeats import has_many_topics, heartbeat_response
+from pykbroker.api.groups.group_protocols import check_consumer_protocol
+from pykbroker.api.security.operations import AclOperation
 from pykbroker.base.machine.clock import random_uuid
 from pykbroker.base.machine.time_slice import TimeSlice
 from pykbroker.base.uuids import format_uuid

@@ -11,9 +11,9 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 
-from pykbroker.api.acl_filters import check_no_unknown, require_authorizer
 from pykbroker.api.context import Context
-from pykbroker.api.named_resources import CLUSTER_NAME
+from pykbroker.api.security.acl_filters import check_no_unknown, require_authorizer
+from pykbroker.api.security.named_resources import CLUSTER_NAME
 from pykbroker.core.security.acl_znodes import needs_escape
 from pykbroker.core.security.acls import (
     ALLOW,

@@ -6,8 +6,12 @@ Versions: v3 can create a token for another owner (KIP-373).
 from __future__ import annotations
 
 from pykbroker.api.context import Context
-from pykbroker.api.delegation_tokens import NO_TIMESTAMP, check_token_requests_allowed, require_token_manager
-from pykbroker.api.operations import AclOperation, ResourceType
+from pykbroker.api.security.delegation_tokens import (
+    NO_TIMESTAMP,
+    check_token_requests_allowed,
+    require_token_manager,
+)
+from pykbroker.api.security.operations import AclOperation, ResourceType
 from pykbroker.core.security.principals import Principal
 from pykbroker.errors import ApiError
 from wire.errors import ErrorCode

@@ -5,8 +5,8 @@ Versions: v0 matches only literal patterns (KIP-290).
 
 from __future__ import annotations
 
-from pykbroker.api.acl_filters import MAX_INLINE_ACLS, require_authorizer, to_acl_filter
 from pykbroker.api.context import Context
+from pykbroker.api.security.acl_filters import MAX_INLINE_ACLS, require_authorizer, to_acl_filter
 from pykbroker.core.security.acls import AclEntry, ResourcePattern
 from pykbroker.errors import ApiError
 from wire.messages.delete_acls import (

@@ -4,10 +4,10 @@
 segments below the new start are deleted. The response waits until that is durable on the leader and on all replicas that
 are live or can be elected. It fails with REQUEST_TIMED_OUT if the followers take longer than `timeout_ms`.
 
-Records that wait for a flush can be deleted only after it (pending_flushes.py). If it fails or takes too long, the
-committed records are deleted, which frees a full disk, and the partition fails with the retriable LEADER_NOT_AVAILABLE.
-Only the next checkpoint or a successful retry makes that deletion durable, because waiting for it could take as long.
-The wait never extends a deletion to records or partitions that are newer than the request.
+Records that wait for a flush can be deleted only after it (api/partitions/pending_flushes.py). If it fails or takes too
+long, the committed records are deleted, which frees a full disk, and the partition fails with the retriable
+LEADER_NOT_AVAILABLE. Only the next checkpoint or a successful retry makes that deletion durable, because waiting for it
+could take as long. The wait never extends a deletion to records or partitions that are newer than the request.
 
 Versions: v2 is flexible.
 
@@ -24,16 +24,16 @@ from typing import NamedTuple
 import trio
 
 from pykbroker.api.context import Context
-from pykbroker.api.eager import eager
-from pykbroker.api.long_requests import Steps
-from pykbroker.api.partitions import (
+from pykbroker.api.dispatching.eager import eager
+from pykbroker.api.dispatching.long_requests import Steps
+from pykbroker.api.partitions.partition_results import (
     PARTITION_ERRORS,
     Rows,
     build_rows,
     error_code_of,
     error_rows,
 )
-from pykbroker.api.pending_flushes import wait_for_flushes
+from pykbroker.api.partitions.pending_flushes import wait_for_flushes
 from pykbroker.core.cluster.topics import is_internal
 from pykbroker.errors import ApiError
 from pykbroker.server.partitions.partition import Partition

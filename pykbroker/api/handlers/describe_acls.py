@@ -5,9 +5,9 @@ Versions: v0 matches only literal patterns (KIP-290).
 
 from __future__ import annotations
 
-from pykbroker.api.acl_filters import MAX_INLINE_ACLS, require_authorizer, to_acl_filter
 from pykbroker.api.context import Context
-from pykbroker.api.eager import eager
+from pykbroker.api.dispatching.eager import eager
+from pykbroker.api.security.acl_filters import MAX_INLINE_ACLS, require_authorizer, to_acl_filter
 from pykbroker.core.security.acls import AclFilter
 from pykbroker.server.security.authorizer import Authorizer
 from wire.messages.describe_acls import (

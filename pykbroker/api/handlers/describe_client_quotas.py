@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from pykbroker.api.context import Context
-from pykbroker.api.eager import eager
-from pykbroker.api.quota_order import ordered
+from pykbroker.api.dispatching.eager import eager
+from pykbroker.api.quotas.quota_order import ordered
 from pykbroker.config.behavior import Behavior
 from pykbroker.core.security.quota_entities import FilterComponent, check_filter, matching_entities
 from pykbroker.errors import ApiError

@@ -8,8 +8,8 @@ Versions: v1 adds endpoint_type, of which only brokers are supported (KIP-919). 
 from __future__ import annotations
 
 from pykbroker.api.context import Context
-from pykbroker.api.eager import eager
-from pykbroker.api.operations import CLUSTER_OPERATIONS
+from pykbroker.api.dispatching.eager import eager
+from pykbroker.api.security.operations import CLUSTER_OPERATIONS
 from pykbroker.errors import ApiError
 from wire.errors import ErrorCode
 from wire.messages.describe_cluster import (

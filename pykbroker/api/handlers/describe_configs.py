@@ -14,7 +14,7 @@ from __future__ import annotations
 from collections.abc import Hashable, Iterable, Sequence
 
 from pykbroker.api.context import Context
-from pykbroker.api.eager import eager
+from pykbroker.api.dispatching.eager import eager
 from pykbroker.config.client_metrics import describe_client_metrics
 from pykbroker.config.config_entry import ConfigEntry, ConfigSource, ConfigSynonym
 from pykbroker.config.group import describe_group

@@ -9,9 +9,9 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from pykbroker.api.context import Context
-from pykbroker.api.delegation_tokens import check_token_requests_allowed, require_token_manager
-from pykbroker.api.eager import eager
-from pykbroker.api.operations import AclOperation, ResourceType
+from pykbroker.api.dispatching.eager import eager
+from pykbroker.api.security.delegation_tokens import check_token_requests_allowed, require_token_manager
+from pykbroker.api.security.operations import AclOperation, ResourceType
 from pykbroker.core.security.principals import Principal
 from pykbroker.core.security.tokens import DelegationToken
 from pykbroker.errors import ApiError

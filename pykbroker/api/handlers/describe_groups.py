@@ -8,7 +8,7 @@ Versions: v3 adds authorized operations, v4 instance IDs, and v6 error messages.
 from __future__ import annotations
 
 from pykbroker.api.context import Context
-from pykbroker.api.operations import OPERATIONS_OMITTED, group_operations
+from pykbroker.api.security.operations import OPERATIONS_OMITTED, group_operations
 from pykbroker.base.machine.time_slice import TimeSlice
 from pykbroker.core.controller.duplicate_names import limit_duplicates
 from pykbroker.core.groups.classic.states import ClassicGroupState

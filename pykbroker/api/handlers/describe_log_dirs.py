@@ -13,7 +13,7 @@ from __future__ import annotations
 from collections.abc import Container
 
 from pykbroker.api.context import Context
-from pykbroker.api.partitions import distinct_partitions
+from pykbroker.api.partitions.partition_results import distinct_partitions
 from pykbroker.base.machine.files import Files, printable_path
 from pykbroker.errors import ApiError
 from pykbroker.log.directories.disk_usage import LogDirSnapshot, LogDirUsage, measure, snapshot_log_dirs

@@ -6,7 +6,13 @@ Any replica responds, so that operators can find a transaction that hangs on onl
 from __future__ import annotations
 
 from pykbroker.api.context import Context
-from pykbroker.api.partitions import PARTITION_ERRORS, Rows, error_code_of, error_message_of, error_rows
+from pykbroker.api.partitions.partition_results import (
+    PARTITION_ERRORS,
+    Rows,
+    error_code_of,
+    error_message_of,
+    error_rows,
+)
 from pykbroker.base.machine.time_slice import TimeSlice
 from pykbroker.core.cluster.topics import invalid_topic_name
 from pykbroker.errors import ApiError

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 
 from pykbroker.api.context import Context
-from pykbroker.api.sharing import check_share_groups_enabled
+from pykbroker.api.sharing.share_requests import check_share_groups_enabled
 from pykbroker.base.machine.time_slice import TimeSlice
 from pykbroker.base.partition_ids import TopicPartition
 from pykbroker.core.groups.share.commands import ListInitializedPartitions

@@ -9,8 +9,8 @@ Kafka counterpart: DescribeTopicPartitionsRequestHandler.
 from __future__ import annotations
 
 from pykbroker.api.context import Context
-from pykbroker.api.eager import eager
-from pykbroker.api.operations import TOPIC_OPERATIONS, AclOperation, ResourceType
+from pykbroker.api.dispatching.eager import eager
+from pykbroker.api.security.operations import TOPIC_OPERATIONS, AclOperation, ResourceType
 from pykbroker.core.cluster.image import NO_LEADER, ClusterImage, PartitionImage, TopicImage
 from pykbroker.core.cluster.topics import invalid_topic_name, is_internal
 from pykbroker.errors import ApiError

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from pykbroker.api.context import Context
-from pykbroker.api.eager import eager
+from pykbroker.api.dispatching.eager import eager
 from pykbroker.core.cluster.image import ClusterImage
 from pykbroker.core.cluster.znodes import sanitize
 from pykbroker.core.controller.duplicate_names import repeated

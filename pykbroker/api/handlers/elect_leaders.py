@@ -12,7 +12,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from pykbroker.api.context import Context
-from pykbroker.api.partitions import by_topic, distinct_partitions
+from pykbroker.api.partitions.partition_results import by_topic, distinct_partitions
 from pykbroker.base.partition_ids import TopicPartition
 from pykbroker.errors import ApiError
 from wire.errors import ErrorCode

@@ -11,7 +11,7 @@ Kafka counterpart: TransactionCoordinator.handleEndTransaction.
 from __future__ import annotations
 
 from pykbroker.api.context import Context
-from pykbroker.api.eager import eager
+from pykbroker.api.dispatching.eager import eager
 from pykbroker.api.error_codes import client_code
 from pykbroker.core.coordinator_machine import Producer
 from pykbroker.core.transactions.commands import EndTransaction

@@ -22,14 +22,14 @@ Kafka counterpart: ReplicaManager.fetchMessages and DelayedFetch.
 from __future__ import annotations
 
 from pykbroker.api.context import Context
-from pykbroker.api.eager import eager
+from pykbroker.api.dispatching.eager import eager
 from pykbroker.api.fetching.delayed import DelayedFetch, read_and_respond
 from pykbroker.api.fetching.preparation import prepare_partitions
 from pykbroker.api.fetching.reading import FetchPass
 from pykbroker.api.fetching.request import FIRST_WITH_TOPIC_IDS, Fetch
 from pykbroker.api.fetching.responses import respond
 from pykbroker.api.fetching.rows import UNKNOWN_TOPIC_ERRORS, error_row, find_partition
-from pykbroker.api.partitions import LEADER_ERRORS, PARTITION_ERRORS
+from pykbroker.api.partitions.partition_results import LEADER_ERRORS, PARTITION_ERRORS
 from pykbroker.core.fetch_sessions import requested_partitions
 from pykbroker.errors import ApiError
 from wire.errors import ErrorCode

@@ -12,8 +12,8 @@ adds share partitions (KIP-932).
 from __future__ import annotations
 
 from pykbroker.api.context import Context
-from pykbroker.api.eager import eager
-from pykbroker.api.operations import FIRST_WITH_SHARE_KEYS, SHARE_KEY_TYPE
+from pykbroker.api.dispatching.eager import eager
+from pykbroker.api.security.operations import FIRST_WITH_SHARE_KEYS, SHARE_KEY_TYPE
 from pykbroker.core.cluster.placement import partition_of
 from pykbroker.core.cluster.topics import OFFSETS_TOPIC, SHARE_GROUP_STATE_TOPIC, TRANSACTION_STATE_TOPIC
 from pykbroker.core.controller.duplicate_names import limit_duplicates

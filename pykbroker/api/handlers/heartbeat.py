@@ -6,9 +6,9 @@ Versions: v3 adds static membership (KIP-345). v4 is flexible.
 from __future__ import annotations
 
 from pykbroker.api.context import Context
-from pykbroker.api.eager import eager
+from pykbroker.api.dispatching.eager import eager
 from pykbroker.api.error_codes import client_code
-from pykbroker.api.group_ids import require_group_id
+from pykbroker.api.groups.group_ids import require_group_id
 from pykbroker.core.groups.commands import Heartbeat
 from pykbroker.errors import ApiError
 from wire.messages.heartbeat import HeartbeatRequest, HeartbeatResponse

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from pykbroker.api.context import Context
-from pykbroker.api.share_states import error_fields, error_topics, submit_per_partition
+from pykbroker.api.sharing.share_states import error_fields, error_topics, submit_per_partition
 from pykbroker.core.share_state.commands import InitializeState
 from pykbroker.core.share_state.records import ShareKey
 from pykbroker.errors import ApiError

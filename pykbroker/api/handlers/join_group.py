@@ -10,8 +10,8 @@ Kafka counterpart: GroupMetadataManager.classicGroupJoin.
 from __future__ import annotations
 
 from pykbroker.api.context import Context
-from pykbroker.api.eager import eager
-from pykbroker.api.group_ids import require_group_id
+from pykbroker.api.dispatching.eager import eager
+from pykbroker.api.groups.group_ids import require_group_id
 from pykbroker.base.machine.clock import Clock, random_uuid
 from pykbroker.core.groups.commands import Join, JoinProtocol, JoinResult
 from pykbroker.errors import ApiError

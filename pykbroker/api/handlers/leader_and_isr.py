@@ -16,7 +16,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from pykbroker.api.context import Context
-from pykbroker.api.controller_requests import (
+from pykbroker.api.controller.controller_requests import (
     check_controller_request,
     check_topic_names,
     translate_store_errors,

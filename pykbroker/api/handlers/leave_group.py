@@ -7,7 +7,7 @@ each, and can identify static members by instance ID alone (KIP-345). v4 is flex
 from __future__ import annotations
 
 from pykbroker.api.context import Context
-from pykbroker.api.group_ids import require_group_id
+from pykbroker.api.groups.group_ids import require_group_id
 from pykbroker.base.machine.time_slice import TimeSlice
 from pykbroker.core.groups.commands import Leave, LeaveResult, LeavingMember, MemberLeaveResult
 from pykbroker.errors import ApiError

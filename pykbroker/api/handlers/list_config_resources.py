@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from pykbroker.api.context import Context
-from pykbroker.api.eager import eager
+from pykbroker.api.dispatching.eager import eager
 from pykbroker.core.cluster.image import ClusterImage
 from pykbroker.core.cluster.znodes import desanitize
 from pykbroker.core.controller.config_rules import ConfigResourceType

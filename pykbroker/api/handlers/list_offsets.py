@@ -7,7 +7,8 @@ storage, which is not supported). A value that is newer than the request's versi
 Followers also accept the debugging replica ID -2. The controller uses it to find the longest log, so the end offset
 then comes with the leader epoch of the last record.
 
-A consumer's lookup that depends on the high watermark first waits for the flush of the earlier records (pending_flushes.py).
+A consumer's lookup that depends on the high watermark first waits for the flush of the earlier records
+(api/partitions/pending_flushes.py).
 
 A search by timestamp can be slow, so it runs in steps in the request's task, and stops if the client disconnects.
 
@@ -27,12 +28,12 @@ from collections import Counter
 from collections.abc import Collection
 
 from pykbroker.api.context import Context
-from pykbroker.api.eager import eager
+from pykbroker.api.dispatching.eager import eager
+from pykbroker.api.dispatching.long_requests import Steps
 from pykbroker.api.error_codes import client_code
-from pykbroker.api.long_requests import Steps
-from pykbroker.api.partitions import PARTITION_ERRORS, error_rows
-from pykbroker.api.pending_flushes import wait_for_flushes
-from pykbroker.api.stranded_clients import record_rejection
+from pykbroker.api.metadata.stranded_clients import record_rejection
+from pykbroker.api.partitions.partition_results import PARTITION_ERRORS, error_rows
+from pykbroker.api.partitions.pending_flushes import wait_for_flushes
 from pykbroker.base.machine.time_slice import TimeSlice
 from pykbroker.errors import ApiError
 from pykbroker.server.partitions.offset_lookups import (

@@ -6,8 +6,8 @@ Partitions that do not exist or are not being reassigned are omitted.
 from __future__ import annotations
 
 from pykbroker.api.context import Context
-from pykbroker.api.eager import eager
-from pykbroker.api.partitions import distinct_partitions
+from pykbroker.api.dispatching.eager import eager
+from pykbroker.api.partitions.partition_results import distinct_partitions
 from pykbroker.core.cluster.image import ClusterImage
 from pykbroker.core.controller.reassignment import is_reassigning
 from pykbroker.errors import ApiError

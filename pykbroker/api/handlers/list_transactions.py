@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Container, Iterable
 
 from pykbroker.api.context import Context
-from pykbroker.api.long_requests import Steps, run_cooperatively
+from pykbroker.api.dispatching.long_requests import Steps, run_cooperatively
 from pykbroker.base.machine.time_slice import TimeSlice
 from pykbroker.core.controller.duplicate_names import distinct
 from pykbroker.core.transactions.commands import ListTransactions

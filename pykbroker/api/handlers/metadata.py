@@ -23,11 +23,11 @@ from collections.abc import Iterable
 from typing import NamedTuple
 
 from pykbroker.api.context import Context
-from pykbroker.api.eager import eager
+from pykbroker.api.dispatching.eager import eager
 from pykbroker.api.error_codes import client_code
-from pykbroker.api.named_resources import CLUSTER_NAME
-from pykbroker.api.operations import CLUSTER_OPERATIONS, TOPIC_OPERATIONS, AclOperation, ResourceType
-from pykbroker.api.stranded_clients import disconnect_if_stranded
+from pykbroker.api.metadata.stranded_clients import disconnect_if_stranded
+from pykbroker.api.security.named_resources import CLUSTER_NAME
+from pykbroker.api.security.operations import CLUSTER_OPERATIONS, TOPIC_OPERATIONS, AclOperation, ResourceType
 from pykbroker.core.cluster.image import ClusterImage, TopicImage
 from pykbroker.core.cluster.topics import invalid_topic_name, is_internal
 from pykbroker.errors import ApiError

@@ -10,10 +10,10 @@ Kafka counterpart: OffsetMetadataManager.commitOffset.
 from __future__ import annotations
 
 from pykbroker.api.context import Context
-from pykbroker.api.controller_requests import translate_store_errors
-from pykbroker.api.eager import eager
+from pykbroker.api.controller.controller_requests import translate_store_errors
+from pykbroker.api.dispatching.eager import eager
 from pykbroker.api.error_codes import client_codes
-from pykbroker.api.offset_commits import Codes, ResolvedCommit, build_topics, failure_codes, resolve
+from pykbroker.api.groups.offset_commits import Codes, ResolvedCommit, build_topics, failure_codes, resolve
 from pykbroker.core.groups.commands import CommitOffsets, OffsetToCommit
 from pykbroker.errors import ApiError
 from pykbroker.server.coordinators.znode_offsets import ZnodeOffsets

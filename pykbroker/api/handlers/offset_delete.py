@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping
 from functools import partial
 
 from pykbroker.api.context import Context
-from pykbroker.api.group_ids import require_group_id
+from pykbroker.api.groups.group_ids import require_group_id
 from pykbroker.core.cluster.image import ClusterImage
 from pykbroker.core.groups.commands import DeleteOffsets
 from pykbroker.errors import ApiError

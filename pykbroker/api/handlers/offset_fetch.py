@@ -17,10 +17,10 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import TypeVar, TypeVarTuple
 
-from pykbroker.api import offset_fetches
 from pykbroker.api.context import Context
-from pykbroker.api.controller_requests import translate_store_errors
+from pykbroker.api.controller.controller_requests import translate_store_errors
 from pykbroker.api.error_codes import client_code
+from pykbroker.api.groups import offset_fetches
 from pykbroker.base.machine.time_slice import TimeSlice
 from pykbroker.core.cluster.image import ClusterImage
 from pykbroker.core.groups.commands import (

@@ -14,15 +14,15 @@ from __future__ import annotations
 from functools import partial
 
 from pykbroker.api.context import Context
-from pykbroker.api.eager import eager
-from pykbroker.api.partitions import (
+from pykbroker.api.dispatching.eager import eager
+from pykbroker.api.metadata.stranded_clients import record_rejection
+from pykbroker.api.partitions.partition_results import (
     PARTITION_ERRORS,
     Rows,
     build_rows,
     error_code_of,
     error_rows,
 )
-from pykbroker.api.stranded_clients import record_rejection
 from pykbroker.core.controller.log_choice import ANY_REPLICA_ID
 from pykbroker.errors import ApiError
 from wire.messages.offset_for_leader_epoch import (

@@ -20,7 +20,7 @@ append time. 3: v2 batches only. 7: zstd. 8: record errors and an error message 
 from __future__ import annotations
 
 from pykbroker.api.context import Context
-from pykbroker.api.eager import eager
+from pykbroker.api.dispatching.eager import eager
 from pykbroker.api.producing.acks import DelayedProduce, delay_response
 from pykbroker.api.producing.append_loop import append_batches
 from pykbroker.api.producing.appender import Appender

@@ -3,7 +3,11 @@
 from __future__ import annotations
 
 from pykbroker.api.context import Context
-from pykbroker.api.delegation_tokens import NO_TIMESTAMP, check_token_requests_allowed, require_token_manager
+from pykbroker.api.security.delegation_tokens import (
+    NO_TIMESTAMP,
+    check_token_requests_allowed,
+    require_token_manager,
+)
 from pykbroker.errors import ApiError
 from wire.messages.renew_delegation_token import RenewDelegationTokenRequest, RenewDelegationTokenResponse
 

@@ -1,7 +1,7 @@
 """SaslHandshake (key 17): select a SASL mechanism.
 
-api/authentication.py handles the request during authentication. This handler sees it only if the listener does not use
-SASL or the client is already authenticated, and rejects it.
+api/security/authentication.py handles the request during authentication. This handler sees it only if the listener does not
+use SASL or the client is already authenticated, and rejects it.
 
 With this error, clients print only the list of mechanisms. So on a listener without SASL that list contains advice, in
 pieces short enough that librdkafka does not truncate them.
@@ -12,7 +12,7 @@ Versions: after v0 the SASL tokens follow raw, and after v1 in SaslAuthenticate 
 from __future__ import annotations
 
 from pykbroker.api.context import Context
-from pykbroker.api.eager import eager
+from pykbroker.api.dispatching.eager import eager
 from pykbroker.config.listeners import listener_protocol
 from wire.errors import ErrorCode
 from wire.messages.sasl_handshake import SaslHandshakeRequest, SaslHandshakeResponse

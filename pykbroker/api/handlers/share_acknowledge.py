@@ -12,9 +12,9 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from pykbroker.api.context import Context
-from pykbroker.api.operations import AclOperation
-from pykbroker.api.partitions import LEADER_ERRORS, current_leader, node_endpoints
-from pykbroker.api.sharing import (
+from pykbroker.api.partitions.partition_results import LEADER_ERRORS, current_leader, node_endpoints
+from pykbroker.api.security.operations import AclOperation
+from pykbroker.api.sharing.share_requests import (
     PER_PARTITION_ERRORS,
     acknowledge,
     check_share_groups_enabled,

@@ -17,22 +17,22 @@ from functools import partial
 import trio
 
 from pykbroker.api.context import Context
-from pykbroker.api.operations import AclOperation
-from pykbroker.api.partitions import (
+from pykbroker.api.fetching.record_memory import read_limits
+from pykbroker.api.metadata.stranded_clients import record_rejection
+from pykbroker.api.partitions.partition_results import (
     LEADER_ERRORS,
     PARTITION_ERRORS,
     current_leader,
     node_endpoints,
 )
-from pykbroker.api.record_memory import read_limits
-from pykbroker.api.sharing import (
+from pykbroker.api.security.operations import AclOperation
+from pykbroker.api.sharing.share_requests import (
     PER_PARTITION_ERRORS,
     acknowledge,
     check_share_groups_enabled,
     requested_partitions,
     session_key,
 )
-from pykbroker.api.stranded_clients import record_rejection
 from pykbroker.base.machine.time_slice import TimeSlice
 from pykbroker.base.partition_ids import TopicIdPartition
 from pykbroker.core.sharing.acquisition import AcquireRequest

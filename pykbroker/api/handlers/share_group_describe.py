@@ -6,9 +6,9 @@ from collections.abc import Mapping
 from functools import partial
 
 from pykbroker.api.context import Context
-from pykbroker.api.group_descriptions import TopicFilter, authorize_topics, describe_groups, error_row
-from pykbroker.api.operations import AclOperation
-from pykbroker.api.sharing import check_share_groups_enabled
+from pykbroker.api.groups.group_descriptions import TopicFilter, authorize_topics, describe_groups, error_row
+from pykbroker.api.security.operations import AclOperation
+from pykbroker.api.sharing.share_requests import check_share_groups_enabled
 from pykbroker.core.groups.share.assignor import NAME
 from pykbroker.core.groups.share.commands import (
     DescribedShareMember,

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from pykbroker.api.context import Context
-from pykbroker.api.eager import eager
-from pykbroker.api.group_heartbeats import has_many_topics, heartbeat_response
-from pykbroker.api.sharing import check_member_id, check_share_groups_enabled
+from pykbroker.api.dispatching.eager import eager
+from pykbroker.api.groups.group_heartbeats import has_many_topics, heartbeat_response
+from pykbroker.api.sharing.share_requests import check_member_id, check_share_groups_enabled
 from pykbroker.core.groups.commands import GroupHeartbeatResult
 from pykbroker.core.groups.share.commands import ShareHeartbeat
 from pykbroker.errors import ApiError

@@ -20,7 +20,7 @@ Kafka counterpart: ReplicaManager.stopReplicas.
 from __future__ import annotations
 
 from pykbroker.api.context import Context
-from pykbroker.api.controller_requests import (
+from pykbroker.api.controller.controller_requests import (
     check_controller_request,
     check_topic_names,
     logs_to_keep,

@@ -9,15 +9,15 @@ from collections.abc import Iterable, Mapping
 from functools import partial
 
 from pykbroker.api.context import Context
-from pykbroker.api.group_descriptions import (
+from pykbroker.api.groups.group_descriptions import (
     MAX_INLINE_MEMBERS,
     TopicFilter,
     authorize_topics,
     describe_groups,
     error_row,
 )
-from pykbroker.api.group_protocols import check_streams_protocol
-from pykbroker.api.operations import AclOperation
+from pykbroker.api.groups.group_protocols import check_streams_protocol
+from pykbroker.api.security.operations import AclOperation
 from pykbroker.core.groups.streams.commands import (
     DescribedStreamsMember,
     DescribeStreamsGroup,

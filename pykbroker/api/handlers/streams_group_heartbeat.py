@@ -13,10 +13,10 @@ from collections.abc import Iterable, Sequence
 from functools import partial
 
 from pykbroker.api.context import Context
-from pykbroker.api.eager import eager
-from pykbroker.api.group_protocols import check_streams_protocol
-from pykbroker.api.named_resources import CLUSTER_NAME
-from pykbroker.api.operations import AclOperation, ResourceType
+from pykbroker.api.dispatching.eager import eager
+from pykbroker.api.groups.group_protocols import check_streams_protocol
+from pykbroker.api.security.named_resources import CLUSTER_NAME
+from pykbroker.api.security.operations import AclOperation, ResourceType
 from pykbroker.core.cluster.topics import invalid_topic_name, is_internal
 from pykbroker.core.controller.topic_creation_rules import (
     MAX_NEW_PARTITIONS_PER_REQUEST,

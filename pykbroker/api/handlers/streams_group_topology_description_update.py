@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from pykbroker.api.context import Context
-from pykbroker.api.group_protocols import check_streams_protocol
+from pykbroker.api.groups.group_protocols import check_streams_protocol
 from pykbroker.core.groups.streams.commands import UpdateTopologyDescription
 from pykbroker.errors import ApiError, shorten
 from wire.errors import ErrorCode

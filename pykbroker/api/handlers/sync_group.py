@@ -10,8 +10,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from pykbroker.api.context import Context
-from pykbroker.api.eager import eager
-from pykbroker.api.group_ids import require_group_id
+from pykbroker.api.dispatching.eager import eager
+from pykbroker.api.groups.group_ids import require_group_id
 from pykbroker.core.groups.commands import Sync, SyncResult
 from pykbroker.errors import ApiError
 from wire.errors import ErrorCode

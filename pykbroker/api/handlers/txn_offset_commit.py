@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from pykbroker.api.context import Context
 from pykbroker.api.error_codes import client_codes
-from pykbroker.api.offset_commits import Codes, build_topics, failure_codes, resolve
+from pykbroker.api.groups.offset_commits import Codes, build_topics, failure_codes, resolve
 from pykbroker.core.cluster.topics import OFFSETS_TOPIC
 from pykbroker.core.coordinator_machine import Producer
 from pykbroker.core.groups.commands import CommitOffsets, CommitResult, OffsetToCommit

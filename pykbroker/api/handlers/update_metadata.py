@@ -19,7 +19,11 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from pykbroker.api.context import Context
-from pykbroker.api.controller_requests import check_controller_request, logs_to_keep, translate_store_errors
+from pykbroker.api.controller.controller_requests import (
+    check_controller_request,
+    logs_to_keep,
+    translate_store_errors,
+)
 from pykbroker.core.cluster.image import EMPTY_MAP, NO_LEADER, ClusterImage, PartitionImage, TopicImage
 from pykbroker.core.replication.replica_commands import ReplicaCommands
 from pykbroker.server.cluster.stored_topics import topic_configs

@@ -6,8 +6,8 @@ from collections.abc import Callable
 
 import trio
 
-from pykbroker.api.delayed_operations import DelayedOperation
-from pykbroker.api.partitions import PARTITION_ERRORS
+from pykbroker.api.delayed.delayed_operations import DelayedOperation
+from pykbroker.api.partitions.partition_results import PARTITION_ERRORS
 from pykbroker.api.producing.appender import Appender, PendingAck
 from pykbroker.api.producing.checks import ACKS_ALL
 from pykbroker.api.producing.errors import set_error

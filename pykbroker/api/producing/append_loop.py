@@ -18,7 +18,7 @@ from functools import partial
 
 import trio
 
-from pykbroker.api.eager import eager
+from pykbroker.api.dispatching.eager import eager
 from pykbroker.api.producing.appender import Appender, HeldBatch, SlowBatch
 from pykbroker.api.producing.holding import wait_while_held
 from pykbroker.api.producing.verification import TransactionGuard

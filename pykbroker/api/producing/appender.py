@@ -6,7 +6,7 @@ from time import thread_time
 from typing import NamedTuple
 
 from pykbroker.api.context import Context
-from pykbroker.api.partitions import PARTITION_ERRORS, error_code_of
+from pykbroker.api.partitions.partition_results import PARTITION_ERRORS, error_code_of
 from pykbroker.api.producing.checks import ACKS_ALL, VALID_ACKS, check_batch
 from pykbroker.api.producing.errors import FIRST_VERSION_WITH_TOPIC_IDS, error_row, log_start_for_error
 from pykbroker.api.producing.holding import is_held
@@ -195,7 +195,7 @@ class Appender:
             appended = partition.append_as_leader(records, CLIENT, acks, checked, header)
         except PARTITION_ERRORS as error:
             return self.reject_batch(topic, partition, records, header, error)
-        if len(partition.isr) == 1:  # See stranded_clients.py.
+        if len(partition.isr) == 1:  # See api/metadata/stranded_clients.py.
             self.ctx.client.is_served_alone = True
         base_offset, last_offset, append_time_ms, log_start_offset, _, size = appended
         row = new_partition_response(partition.index, 0, base_offset, append_time_ms, log_start_offset)

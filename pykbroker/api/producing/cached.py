@@ -9,13 +9,13 @@ from __future__ import annotations
 
 from contextlib import suppress
 
-from pykbroker.api.bound_apis import LARGE_REQUEST_BYTES, BoundApi, Cache, CacheResult, Encoded
 from pykbroker.api.context import Context
+from pykbroker.api.dispatching.bound_apis import LARGE_REQUEST_BYTES, BoundApi, Cache, CacheResult, Encoded
+from pykbroker.api.partitions.recovering_logs import is_unopened
 from pykbroker.api.producing.acks import delay_response
 from pykbroker.api.producing.appender import Appender, HeldBatch, SlowBatch
 from pykbroker.api.producing.backpressure import respond_after_backlog
 from pykbroker.api.producing.responses import build_response
-from pykbroker.api.recovering_logs import is_unopened
 from pykbroker.log.batches.validate import header_of
 from wire.encoded_elements import element_of, with_encoded
 from wire.errors import WireError

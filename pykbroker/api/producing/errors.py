@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from pykbroker.api.context import Context
 from pykbroker.api.error_codes import client_code
-from pykbroker.api.partitions import current_leader, error_code_of, error_message_of
-from pykbroker.api.stranded_clients import record_rejection
+from pykbroker.api.metadata.stranded_clients import record_rejection
+from pykbroker.api.partitions.partition_results import current_leader, error_code_of, error_message_of
 from pykbroker.errors import ApiError, RecordValidationError
 from pykbroker.log.batches.validate import single_batch_size
 from pykbroker.server.partitions.partition import Partition

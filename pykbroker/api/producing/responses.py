@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from pykbroker.api.partitions import node_endpoints
+from pykbroker.api.partitions.partition_results import node_endpoints
 from pykbroker.api.producing.appender import Appender
 from pykbroker.api.producing.errors import FIRST_VERSION_WITH_CURRENT_LEADER
 from pykbroker.server.net.connection import Disconnect

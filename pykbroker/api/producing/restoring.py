@@ -7,7 +7,7 @@ producer can move a restored record. Everything else is as for any other batch.
 
 from __future__ import annotations
 
-from pykbroker.api.partitions import PARTITION_ERRORS
+from pykbroker.api.partitions.partition_results import PARTITION_ERRORS
 from pykbroker.api.producing.appender import Appender, HeldBatch, PendingAck, SlowBatch
 from pykbroker.api.producing.errors import FIRST_VERSION_WITH_TOPIC_IDS
 from pykbroker.core.cluster.topics import is_internal

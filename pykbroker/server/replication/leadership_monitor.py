@@ -9,8 +9,8 @@ from the controller, or from ZooKeeper when it reconnects. An isolated broker le
 2. A leader in doubt keeps leading for as long as its followers fetch, because a replica that follows it follows no
    other leader. This is how a cluster survives the loss of all of ZooKeeper.
 3. When an in-sync follower stops fetching, the leader is suspended: it rejects clients so that they can find the new
-   leader (api/stranded_clients.py). It still serves followers, and it resumes when all of them fetch again. Eligible leader
-   replicas do not count, so that the last running broker stays readable. It commits nothing without them.
+   leader (api/metadata/stranded_clients.py). It still serves followers, and it resumes when all of them fetch again.
+   Eligible leader replicas do not count, so that the last running broker stays readable. It commits nothing without them.
 4. If the session turns out to have survived, no other leader was elected, and the doubt ends.
 5. After an expiry, the doubt ends for each partition when a controller that knows the new session names the leader. If
    no other leader was elected, the leader epoch stays the same and clients notice nothing.

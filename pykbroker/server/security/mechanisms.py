@@ -5,8 +5,8 @@
 3. `SaslServer.step` handles each client message, until it returns `SaslSuccess` or raises `SaslAuthenticationError`.
 
 A `SaslServer` does no I/O and never blocks: it leaves work of more than a millisecond to a worker thread.
-`pykbroker.api.authentication` transports the messages, enforces their limits and sets the connection's principal. Each
-mechanism has its own module, which is imported only if a listener enables it.
+`pykbroker.api.security.authentication` transports the messages, enforces their limits and sets the connection's principal.
+Each mechanism has its own module, which is imported only if a listener enables it.
 """
 
 from __future__ import annotations

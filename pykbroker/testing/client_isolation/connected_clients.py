@@ -14,8 +14,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Any
 
-from pykbroker.api.bound_apis import BoundApi, Hooks
 from pykbroker.api.context import Context
+from pykbroker.api.dispatching.bound_apis import BoundApi, Hooks
 from pykbroker.core.groups.commands import SessionExpired
 from pykbroker.server.net.connection import Connection
 

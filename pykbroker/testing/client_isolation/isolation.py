@@ -23,9 +23,9 @@ from bisect import bisect_left, bisect_right
 from dataclasses import dataclass, field
 from typing import Any
 
-from pykbroker.api.bound_apis import BoundApi, Hooks, build_error_response
 from pykbroker.api.context import Context
-from pykbroker.api.eager import eager
+from pykbroker.api.dispatching.bound_apis import BoundApi, Hooks, build_error_response
+from pykbroker.api.dispatching.eager import eager
 from pykbroker.base.machine.clock import SystemClock
 from pykbroker.errors import ApiError, shorten
 from pykbroker.log.batches.validate import header_of

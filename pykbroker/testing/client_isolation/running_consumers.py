@@ -21,9 +21,9 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 import trio
 
-from pykbroker.api.bound_apis import BoundApi, Hooks
 from pykbroker.api.context import Context
-from pykbroker.api.eager import eager
+from pykbroker.api.dispatching.bound_apis import BoundApi, Hooks
+from pykbroker.api.dispatching.eager import eager
 from pykbroker.core.cluster.image import ClusterImage, TopicImage
 from pykbroker.core.cluster.topics import OFFSETS_TOPIC, is_internal
 from pykbroker.core.controller.topic_creation_rules import USE_DEFAULT, NewTopic

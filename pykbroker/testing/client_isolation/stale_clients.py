@@ -16,8 +16,8 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import Any
 
-from pykbroker.api.bound_apis import BoundApi, call_handler
 from pykbroker.api.context import Context
+from pykbroker.api.dispatching.bound_apis import BoundApi, call_handler
 from pykbroker.errors import ApiError
 from pykbroker.server.net.connection import Connection
 from wire.errors import ErrorCode

@@ -20,9 +20,9 @@ from typing import Any, Self
 
 import trio
 
-from pykbroker.api.bound_apis import BoundApi, Encoded, Hooks, ResponseBody, call_handler
 from pykbroker.api.context import Context
-from pykbroker.api.named_resources import with_field
+from pykbroker.api.dispatching.bound_apis import BoundApi, Encoded, Hooks, ResponseBody, call_handler
+from pykbroker.api.security.named_resources import with_field
 from pykbroker.server.peers.client_ids import OBSERVER_CLIENT_ID, is_broker_client, purpose_of
 from pykbroker.testing.arguments import check_type
 from pykbroker.testing.fault_injection.broker_faults import BrokerFaults

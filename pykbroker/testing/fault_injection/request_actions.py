@@ -16,9 +16,9 @@ from typing import Any, NoReturn
 import trio
 
 from pykbroker.api import error_codes
-from pykbroker.api.bound_apis import BoundApi, build_error_response, frame_response
 from pykbroker.api.context import Context
-from pykbroker.api.named_resources import (
+from pykbroker.api.dispatching.bound_apis import BoundApi, build_error_response, frame_response
+from pykbroker.api.security.named_resources import (
     NO_ID,
     NamedPartition,
     TopicNames,

@@ -13,7 +13,7 @@ from typing import Any, TypeVar
 
 import trio
 
-from pykbroker.api.bound_apis import HandlerWrapper
+from pykbroker.api.dispatching.bound_apis import HandlerWrapper
 from pykbroker.assembly.broker import Broker as Server
 from pykbroker.base.machine.clock import Clock
 from pykbroker.base.machine.files import Files

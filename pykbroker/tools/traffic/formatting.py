@@ -11,7 +11,7 @@ from datetime import datetime
 from itertools import groupby
 from typing import Any
 
-from pykbroker.api.named_resources import NamedPartition
+from pykbroker.api.security.named_resources import NamedPartition
 from pykbroker.base.text.terminal import escape_line, escape_lines
 from pykbroker.tools.traffic.conversation import UNKNOWN
 from pykbroker.tools.traffic.frames import MessageCopy

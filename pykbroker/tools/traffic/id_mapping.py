@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from typing import Any
 
-from pykbroker.api.named_resources import NO_ID
+from pykbroker.api.security.named_resources import NO_ID
 from pykbroker.tools.traffic.offset_mapping import OffsetMapping
 from pykbroker.tools.traffic.redaction import walk_structs
 from wire.api_keys import (

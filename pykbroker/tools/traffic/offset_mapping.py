@@ -12,7 +12,7 @@ from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from pykbroker.api.named_resources import NamedPartition, index_of, topic_of
+from pykbroker.api.security.named_resources import NamedPartition, index_of, topic_of
 
 RESPONSE_FIELDS = ("base_offset", "offset", "committed_offset", "log_start_offset")
 REQUEST_FIELDS = ("fetch_offset", "committed_offset", "offset")

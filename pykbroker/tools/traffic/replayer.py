@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterable, Mapping, Set
 from dataclasses import dataclass, field
 from typing import Any
 
-from pykbroker.api.named_resources import groups, transactional_ids
+from pykbroker.api.security.named_resources import groups, transactional_ids
 from pykbroker.base.machine.clock import SystemClock
 from pykbroker.base.machine.readiness import poll
 from pykbroker.base.text.addresses import format_address

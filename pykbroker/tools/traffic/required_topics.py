@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import NamedTuple
 
-from pykbroker.api.named_resources import named_partitions
+from pykbroker.api.security.named_resources import named_partitions
 from pykbroker.base.text.words import pluralize
 from pykbroker.tools.client.cluster import Cluster
 from pykbroker.tools.client.errors import require_success

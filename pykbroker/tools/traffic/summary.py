@@ -5,7 +5,13 @@ from __future__ import annotations
 from collections import Counter
 from typing import Any
 
-from pykbroker.api.named_resources import NO_ID, NamedPartition, groups, named_partitions, transactional_ids
+from pykbroker.api.security.named_resources import (
+    NO_ID,
+    NamedPartition,
+    groups,
+    named_partitions,
+    transactional_ids,
+)
 from pykbroker.tools.traffic.conversation import UNKNOWN, Exchange
 from pykbroker.tools.traffic.frames import MessageCopy
 from pykbroker.tools.traffic.messages import locate_body

@@ -11,8 +11,8 @@ from typing import Any, NamedTuple
 import pytest
 import trio
 
-from pykbroker.api.bound_apis import BoundApi
 from pykbroker.api.context import Context
+from pykbroker.api.dispatching.bound_apis import BoundApi
 from pykbroker.api.served_versions import APIS
 from pykbroker.assembly.broker import Broker
 from pykbroker.config.broker import BrokerConfig

@@ -15,10 +15,10 @@ import pytest
 import trio
 import trio.testing
 
-from pykbroker.api.authorization import authorization_wrapper
 from pykbroker.api.dispatch import Dispatcher
 from pykbroker.api.fetching import cached as cached_fetch
 from pykbroker.api.fetching.reading import FetchPass
+from pykbroker.api.security.authorization import authorization_wrapper
 from pykbroker.errors import ApiError
 from pykbroker.server.partitions import fetch_cache
 from pykbroker.server.partitions.follower_tracking import record_follower_fetch

@@ -11,7 +11,7 @@ import pytest
 import trio
 import trio.testing
 
-from pykbroker.api.long_requests import MAX_PARALLEL_DECOMPRESSED_BYTES, RequestThreads
+from pykbroker.api.dispatching.long_requests import MAX_PARALLEL_DECOMPRESSED_BYTES, RequestThreads
 from pykbroker.config.broker import BrokerConfig
 from pykbroker.config.topic import resolve
 from pykbroker.config.topic_settings import MAX_JAVA_ARRAY_BYTES

@@ -6,7 +6,7 @@ from collections import Counter
 import pytest
 import trio
 
-from pykbroker.api.bound_apis import Hooks
+from pykbroker.api.dispatching.bound_apis import Hooks
 from pykbroker.core.security.acls import AclFilter
 from pykbroker.metrics.traffic import TopicTraffic
 from pykbroker.testing.fault_injection.faults import Faults

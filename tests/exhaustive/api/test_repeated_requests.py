@@ -12,10 +12,10 @@ from typing import Any
 import pytest
 import trio
 
-from pykbroker.api.bound_apis import Hooks
 from pykbroker.api.context import Context
+from pykbroker.api.dispatching.bound_apis import Hooks
+from pykbroker.api.dispatching.long_requests import RequestThreads
 from pykbroker.api.handlers import metadata
-from pykbroker.api.long_requests import RequestThreads
 from pykbroker.errors import ApiError
 from pykbroker.server.cluster import response_cache
 from pykbroker.server.partitions.record_deletion import delete_records

@@ -12,8 +12,8 @@ from collections import Counter, defaultdict
 import pytest
 import trio
 
-from pykbroker.api.delayed_operations import DelayedOperation
-from pykbroker.api.purgatory import DelayedRequest, Purgatory
+from pykbroker.api.delayed.delayed_operations import DelayedOperation
+from pykbroker.api.delayed.purgatory import DelayedRequest, Purgatory
 from pykbroker.base.machine import poller
 from pykbroker.base.machine.files import DiskFiles
 from pykbroker.config.broker import BrokerConfig

@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from pykbroker.api.bound_apis import BoundApi, close_on_mismatch
+from pykbroker.api.dispatching.bound_apis import BoundApi, close_on_mismatch
 from pykbroker.api.served_versions import BY_KEY
 from pykbroker.server.net.connection import ProtocolError
 from tests.support.processes.process import ServerProcess

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 import trio
 
-from pykbroker.api.offset_fetches import FORWARD_TIMEOUT_S
+from pykbroker.api.groups.offset_fetches import FORWARD_TIMEOUT_S
 from tests.support.world.cluster import Cluster
 from tests.support.world.decorators import on_cluster
 from tests.support.world.transactional import GROUP, ClusterClient

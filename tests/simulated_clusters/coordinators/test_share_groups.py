@@ -9,8 +9,8 @@ import pytest
 import trio
 import trio.testing
 
+from pykbroker.api.fetching.record_memory import MAX_IN_MEMORY_BYTES
 from pykbroker.api.handlers import share_fetch
-from pykbroker.api.record_memory import MAX_IN_MEMORY_BYTES
 from pykbroker.core.share_state.commands import StateCommand, WriteState
 from pykbroker.log.segments.file_pool import FilePool
 from pykbroker.server.coordinators.share_states import ShareStatePersister

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 import trio
 
-from pykbroker.api.stranded_clients import KEEP_MS, SEARCH_MS
+from pykbroker.api.metadata.stranded_clients import KEEP_MS, SEARCH_MS
 from tests.support.world.client import batch_of, fetch, send_batch
 from tests.support.world.cluster import UNLIMITED_RETENTION
 from tests.support.world.decorators import on_cluster

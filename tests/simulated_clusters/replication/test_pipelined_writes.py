@@ -9,8 +9,8 @@ from operator import attrgetter
 import pytest
 import trio
 
-from pykbroker.api import produce_pipeline
-from pykbroker.api.produce_pipeline import MAX_REPLICATED_REQUESTS
+from pykbroker.api.producing import produce_pipeline
+from pykbroker.api.producing.produce_pipeline import MAX_REPLICATED_REQUESTS
 from pykbroker.server.net import pipelining
 from tests.support.handlers.quota_requests import quota_entry
 from tests.support.world.admin import create_topic_on

@@ -13,7 +13,7 @@ from enum import Enum, auto
 import pytest
 import trio
 
-from pykbroker.api.bound_apis import call_handler
+from pykbroker.api.dispatching.bound_apis import call_handler
 from pykbroker.api.served_versions import APIS
 from pykbroker.core.cluster.image import EMPTY_MAP
 from pykbroker.core.security.operations import ResourceType

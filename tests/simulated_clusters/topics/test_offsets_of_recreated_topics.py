@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 import trio
 
-from pykbroker.api import offset_commits
+from pykbroker.api.groups import offset_commits
 from pykbroker.core.groups.commands import OffsetToCommit
 from tests.support.handlers.handler_client import versions_of
 from tests.support.world.cluster import Cluster

@@ -18,11 +18,11 @@ from functools import cached_property
 from types import SimpleNamespace
 from typing import Any, Generic, TypeVar
 
-from pykbroker.api.bound_apis import BoundApi, Cache, Encoded, call_handler, frame_response
 from pykbroker.api.context import Context
-from pykbroker.api.delayed_operations import DelayedOperation
+from pykbroker.api.delayed.delayed_operations import DelayedOperation
 from pykbroker.api.dispatch import error_response
-from pykbroker.api.eager import start
+from pykbroker.api.dispatching.bound_apis import BoundApi, Cache, Encoded, call_handler, frame_response
+from pykbroker.api.dispatching.eager import start
 from pykbroker.api.served_versions import APIS, Api
 from pykbroker.base.machine.network import SocketNetwork
 from pykbroker.base.machine.threads import WorkerThreads

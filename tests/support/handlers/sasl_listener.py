@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from types import SimpleNamespace
 from typing import Any, cast
 
-from pykbroker.api.authentication import SaslServerAuthenticator
+from pykbroker.api.security.authentication import SaslServerAuthenticator
 from pykbroker.base.machine.threads import Threads, WorkerThreads
 from pykbroker.config.broker import BrokerConfig
 from pykbroker.core.cluster.image import ClusterImage

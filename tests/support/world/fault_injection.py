@@ -8,8 +8,8 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Any
 
-from pykbroker.api.authorization import authorization_wrapper
-from pykbroker.api.client_authorizer import ClientAuthorizer
+from pykbroker.api.security.authorization import authorization_wrapper
+from pykbroker.api.security.client_authorizer import ClientAuthorizer
 from pykbroker.assembly.broker import Broker
 from pykbroker.core.cluster.image import EMPTY_MAP
 from pykbroker.testing.broker import TEST_DEFAULTS

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from pykbroker.api.bound_apis import Hooks
 from pykbroker.api.dispatch import cache_type_of
+from pykbroker.api.dispatching.bound_apis import Hooks
 from pykbroker.api.fetching.request import FIRST_WITH_ZSTD
 from pykbroker.api.served_versions import APIS
 from tests.support.handlers.dispatch_server import Server, closing, metadata_frame, produce_frame

@@ -9,8 +9,8 @@ import pytest
 import trio
 
 from pykbroker.api.context import Context
-from pykbroker.api.eager import start
-from pykbroker.api.group_heartbeats import MAX_INLINE_TOPICS
+from pykbroker.api.dispatching.eager import start
+from pykbroker.api.groups.group_heartbeats import MAX_INLINE_TOPICS
 from pykbroker.api.handlers import consumer_group_heartbeat
 from pykbroker.core.groups.commands import GroupHeartbeatResult
 from wire.messages.consumer_group_heartbeat import ConsumerGroupHeartbeatRequest

@@ -9,9 +9,9 @@ from typing import Any
 import pytest
 import trio
 
-from pykbroker.api.bound_apis import BoundApi
 from pykbroker.api.dispatch import Dispatcher
-from pykbroker.api.eager import eager
+from pykbroker.api.dispatching.bound_apis import BoundApi
+from pykbroker.api.dispatching.eager import eager
 from pykbroker.errors import MAX_MESSAGE_CHARS, ApiError
 from pykbroker.server.net.connection import ProtocolError
 from tests.support.handlers.handler_client import (

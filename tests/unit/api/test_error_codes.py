@@ -12,8 +12,8 @@ from typing import Any
 
 import pytest
 
-from pykbroker.api.bound_apis import BoundApi
 from pykbroker.api.dispatch import Dispatcher
+from pykbroker.api.dispatching.bound_apis import BoundApi
 from pykbroker.api.error_codes import client_code
 from pykbroker.api.served_versions import APIS
 from pykbroker.core.cluster.image import ClusterImage

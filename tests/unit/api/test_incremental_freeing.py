@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from pykbroker.api.long_requests import FREE_CHUNK_SIZE, collect_chunks, free
+from pykbroker.api.dispatching.long_requests import FREE_CHUNK_SIZE, collect_chunks, free
 from wire.messages.list_offsets import ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic
 
 MANY = 10 * FREE_CHUNK_SIZE

@@ -6,7 +6,7 @@ from itertools import product
 
 import pytest
 
-from pykbroker.api.long_requests import run_inline
+from pykbroker.api.dispatching.long_requests import run_inline
 from pykbroker.core import patterns
 from pykbroker.core.patterns import INSTRUCTIONS_PER_YIELD, compile_pattern
 from tests.support.cost_counters import peak_bytes

@@ -45,7 +45,7 @@ class RecentEvents(Generic[Key]):
 
 
 class GroupLosses:
-    """The partitions that have lost records, and the groups that had not read them. api/overtaken_groups.py finds those.
+    """The partitions that have lost records, and the groups that had not read them (api/groups/overtaken_groups.py).
 
     Attributes:
         unchecked: The partitions whose groups have not been checked since their last deletion.

@@ -11,7 +11,7 @@ BUGS = (
         "When a connection's oldest Produce request is committed, the later ones are acknowledged too.",
         (
             Edit(
-                "pykbroker/api/produce_pipeline.py",
+                "pykbroker/api/producing/produce_pipeline.py",
                 "            response = operation.response_if_settled()\n",
                 "            operation.appender.pending.clear()\n            response = operation.response_if_settled()\n",
             ),

@@ -15,7 +15,7 @@ import pytest
 import trio
 from trio.testing import wait_all_tasks_blocked
 
-from pykbroker.api.purgatory import DelayedRequest, Purgatory
+from pykbroker.api.delayed.purgatory import DelayedRequest, Purgatory
 from pykbroker.base.machine.files import DiskFiles
 from pykbroker.base.machine.world import World
 from pykbroker.config.broker import BrokerConfig

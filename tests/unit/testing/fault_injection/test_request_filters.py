@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from pykbroker.api.named_resources import NamedPartition, merge, split
+from pykbroker.api.security.named_resources import NamedPartition, merge, split
 from pykbroker.api.served_versions import APIS, Api
 from pykbroker.testing.requests import Filter, Request
 from tests.support.faults.sample_requests import sample_struct

@@ -60,7 +60,7 @@ BUGS = (
         blind=True,
         edits=(
             Edit(
-                "pykbroker/api/acl_filters.py",
+                "pykbroker/api/security/acl_filters.py",
                 "check_no_unknown(row.resource_type_filter, row.pattern_type_filter, row.operation, row.permission_type)",
                 "pass",
             ),
@@ -267,7 +267,7 @@ BUGS = (
         blind=True,
         edits=(
             Edit(
-                "pykbroker/api/authentication.py",
+                "pykbroker/api/security/authentication.py",
                 "        if mechanism not in enabled:\n",
                 "        if mechanism not in enabled or state.previous_session is not None:\n",
             ),

@@ -5,7 +5,7 @@ from __future__ import annotations
 from tests.programs.mutants import Bug, Edit
 
 DISPATCH = "pykbroker/api/dispatch.py"
-BOUND_APIS = "pykbroker/api/bound_apis.py"
+BOUND_APIS = "pykbroker/api/dispatching/bound_apis.py"
 
 BUGS = (
     Bug(
@@ -36,7 +36,7 @@ BUGS = (
         blind=True,
         edits=(
             Edit(
-                "pykbroker/api/bound_apis.py",
+                "pykbroker/api/dispatching/bound_apis.py",
                 "api_keys=[supported]",
                 "api_keys=[]",
             ),
