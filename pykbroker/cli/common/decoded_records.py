@@ -7,7 +7,8 @@ from typing import TYPE_CHECKING, Any
 
 from pykbroker.base.text.terminal import CONTROL_CHARACTERS, escape_line
 from pykbroker.cli.common.options import option
-from pykbroker.tools.client.errors import CommandError
+from pykbroker.tools.client.errors import CommandError, print_notice
+from pykbroker.tools.client.retries import TRANSFER_TIMEOUT_MS, polls
 from pykbroker.tools.registry.values.client import RegistryClient
 from pykbroker.tools.registry.values.exact_json import to_json
 from pykbroker.tools.registry.values.serde import deserialize
@@ -31,6 +32,20 @@ def registry_client(url: str | None) -> RegistryClient | None:
         return RegistryClient(url)
     except ValueError as error:
         raise CommandError(f"--schema-registry: {error}", 2) from None
+
+
+def await_registry(registry: RegistryClient) -> None:
+    """Wait for a registry that may be restarting with its broker, for as long as a record would wait for the broker.
+
+    A development registry returns empty, and gives the old IDs to other schemas. So after an outage of all brokers, a
+    producer calls this, and registers its schemas again.
+    """
+    if registry.is_available():
+        return
+    print_notice(f"Waiting for the schema registry {registry.name}.")
+    for _ in polls(TRANSFER_TIMEOUT_MS):
+        if registry.is_available():
+            return
 
 
 def decoded_text(source: RegistryClient, part: str, data: bytes, headers: Headers) -> str | None:

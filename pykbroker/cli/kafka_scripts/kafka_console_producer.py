@@ -7,6 +7,7 @@ import click
 from pykbroker.base.processes.standard_streams import stdin_reader
 from pykbroker.cli.common.client_options import CONNECT_WITH_RETRIES, Cluster, connection_options
 from pykbroker.cli.common.command_tree import Command
+from pykbroker.cli.common.decoded_records import await_registry
 from pykbroker.cli.common.options import Options, flag, one_of, option, options
 from pykbroker.cli.kafka_scripts.line_parser import LineParser
 from pykbroker.cli.kafka_scripts.schema_properties import (
@@ -14,6 +15,7 @@ from pykbroker.cli.kafka_scripts.schema_properties import (
     SCHEMA_READERS,
     Serialize,
     line_serializers,
+    registry_client,
 )
 from pykbroker.cli.kafka_scripts.script import ignored_options, merge_properties, script
 from pykbroker.cli.records.produce import CODECS
@@ -114,6 +116,9 @@ def kafka_console_producer(
             if serializers is None:
                 sender.send(number, parser.parse(line, number))
             elif line.strip() or properties["null.marker"] == "":
+                if sender.outages.take_outage():
+                    await_registry(registry_client(properties))
+                    serializers = line_serializers(properties, SCHEMA_READERS[reader], topic)
                 sender.send(number, serialized(parser.parse(line, number), number, *serializers))
             if sync:
                 sender.flush()

@@ -113,6 +113,9 @@ def print_records(
             records = source.poll()
             if idle_timeout.has_expired(source, records):
                 break
+            if source.outages.take_outage():
+                # A development broker returns with an empty registry, so the cached schemas may be wrong.
+                format_record = output.create_formatter()
             for index, each in enumerate(records):
                 if count == output.max_messages:
                     source.release(records[index:])

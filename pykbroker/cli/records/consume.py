@@ -170,9 +170,8 @@ def follow(
     has_printed_hint = not sys.stderr.isatty()
     with closing(source):
         while not printer.is_done:
-            earlier_outages = source.outages.count
             records = source.poll()
-            if printer.schemas is not None and source.outages.count > earlier_outages:
+            if printer.schemas is not None and source.outages.take_outage():
                 printer.schemas.forget_schemas()  # A development broker returns with an empty registry.
             if source.is_reading and not records and not has_printed_hint:
                 has_printed_hint = True

@@ -11,6 +11,7 @@ from pykbroker.base.processes.standard_streams import stdin_reader
 from pykbroker.base.text.words import pluralize
 from pykbroker.cli.common.client_options import CLUSTER, Cluster, parse_pairs
 from pykbroker.cli.common.command_tree import command
+from pykbroker.cli.common.decoded_records import await_registry, registry_client
 from pykbroker.cli.common.form_options import KEY_COLUMN, check_form, records_as
 from pykbroker.cli.common.options import argument, option, options
 from pykbroker.cli.common.progress import Progress
@@ -105,10 +106,24 @@ def produce(
             if sys.stdin.isatty():
                 print_notice("Each line becomes a record. Press Ctrl-D to finish.")
             for first_number, lines in line_blocks(stdin_reader(sender.poll)):
+                if sender.outages.take_outage():
+                    line_format = with_current_schemas(line_format, schemas, topic, has_keys)
                 send_lines(sender, line_format, first_number, lines, target, placer)
                 sender.poll()
                 progress.update(f"{sender.written:,} records")
     print_notice(f"{pluralize(sender.written, 'record')} written to {topic}")
+
+
+def with_current_schemas(
+    line_format: LineFormat, schemas: SchemaOptions, topic: str, has_keys: bool
+) -> LineFormat:
+    """Look up or register the schemas again, because their IDs may have changed during an outage."""
+    registry = registry_client(schemas.registry)
+    if registry is None:
+        return line_format
+    await_registry(registry)
+    serialize_key, serialize_value = schemas.serializers(topic, has_keys=has_keys)
+    return line_format._replace(serialize_key=serialize_key, serialize_value=serialize_value)
 
 
 def input_records(topic: str, form: RecordForm, line_format: LineFormat) -> Iterator[OutgoingRecord]:

@@ -67,13 +67,19 @@ class OutageNotifier:
         """`consequence` is a sentence that says what the command does during an outage."""
         self._consequence = consequence
         self.is_down = False
-        self.count = 0
+        self._is_unhandled = False
+
+    def take_outage(self) -> bool:
+        """Return whether an outage has begun since the previous call."""
+        is_unhandled = self._is_unhandled
+        self._is_unhandled = False
+        return is_unhandled
 
     def on_error(self, error: KafkaError) -> None:
         """Handle an error as librdkafka's `error_cb`."""
         if error.code() == KafkaError._ALL_BROKERS_DOWN and not self.is_down:
             self.is_down = True
-            self.count += 1
+            self._is_unhandled = True
             print_notice(f"All brokers are down. {self._consequence}")
         elif error.code() in (KafkaError._AUTHENTICATION, KafkaError._SSL):
             print_notice(f"A broker rejected the connection: {error.str()}")

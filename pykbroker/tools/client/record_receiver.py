@@ -158,6 +158,7 @@ class RecordSource(Protocol):
     """A consumer. `is_reading` becomes true once it has started to fetch, so that an empty poll means no records."""
 
     is_reading: bool
+    outages: OutageNotifier
 
     def poll(self) -> list[ConsumedRecord]:
         """Return the next records, or none after waiting for half a second."""

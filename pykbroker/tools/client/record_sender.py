@@ -119,7 +119,7 @@ class RecordSender:
         # The records that librdkafka has taken, without those that it has reported as failed
         self._queued = 0
         self._topic, self._unit = topic, unit
-        self._outage = OutageNotifier("Unsent records are kept until one is back.")
+        self.outages = OutageNotifier("Unsent records are kept until one is back.")
         self._clock = SystemClock()
         self._last_progress_ms = self._clock.monotonic_ms()  # when a record was last acknowledged
         self._has_reported_stall = False
@@ -135,7 +135,7 @@ class RecordSender:
         }
         settings = librdkafka_settings(cluster, defaults, overrides)
         self._producer = create_client(
-            Producer, settings | {"error_cb": self._outage.on_error, "delivery.report.only.error": True}
+            Producer, settings | {"error_cb": self.outages.on_error, "delivery.report.only.error": True}
         )
 
     def send(self, number: int, record: OutgoingRecord, partition: int = ANY_PARTITION) -> None:
@@ -227,7 +227,7 @@ class RecordSender:
         if written > self.written:
             self.written = written
             self._last_progress_ms = self._clock.monotonic_ms()
-            self._outage.end()
+            self.outages.end()
 
     def _convert(self, error: KafkaError, subject: str) -> CommandError:
         """Convert an error. InitProducerId reports a missing WRITE permission as CLUSTER_AUTHORIZATION_FAILED."""
@@ -241,7 +241,7 @@ class RecordSender:
     def _check_progress(self) -> None:
         """Report a stall once. librdkafka retries silently if a disk is full or too few replicas are in sync."""
         is_stalled = self._clock.monotonic_ms() - self._last_progress_ms > STALL_NOTICE_MS
-        if is_stalled and not self._has_reported_stall and not self._outage.is_down:
+        if is_stalled and not self._has_reported_stall and not self.outages.is_down:
             self._has_reported_stall = True
             print_notice(
                 f"The broker is reachable but has accepted no record for {STALL_NOTICE_MS // 1000} s; retrying."

@@ -33,11 +33,11 @@ class ShareReceiver:
         self.is_reading = False
         self._outcome = outcome
         self._rejected: list[ConsumedRecord] = []
-        self._outage = OutageNotifier("Consuming resumes when one is back.")
+        self.outages = OutageNotifier("Consuming resumes when one is back.")
         overrides = {"group.id": group, "share.acknowledgement.mode": "explicit"}
         settings = librdkafka_settings(cluster, {}, overrides)
         self._consumer: ShareConsumer = create_client(
-            ShareConsumer, settings | {"error_cb": self._outage.on_error}
+            ShareConsumer, settings | {"error_cb": self.outages.on_error}
         )
         self._consumer.subscribe([topic])
 
@@ -55,7 +55,7 @@ class ShareReceiver:
                 raise_unless_transient(message_error, "reading")
         if records:
             self.is_reading = True
-            self._outage.end()
+            self.outages.end()
         else:
             require_open_stdout()
         return records

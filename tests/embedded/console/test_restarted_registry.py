@@ -53,17 +53,68 @@ def test_console_reads_and_writes_with_the_new_schema(ports):
             assert broker.records("t")[1].value == b"\0\0\0\0\x01\x0e\x0a"
 
 
-def test_consume_decodes_with_the_new_schema(ports, tmp_path):
+@contextmanager
+def running(line, ports, output):
+    """Run a command in the folder of `output`, which gets all that it prints."""
+    arguments = line.format(registry=f"http://127.0.0.1:{ports[1]}").split()
+    command = [sys.executable, "-m", "pykbroker", *arguments, "--bootstrap-server", f"127.0.0.1:{ports[0]}"]
+    with (
+        output.open("w") as file,
+        subprocess.Popen(
+            command, stdin=subprocess.PIPE, stdout=file, stderr=file, cwd=output.parent, bufsize=0
+        ) as process,
+    ):
+        try:
+            yield process
+        finally:
+            process.kill()
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        "consume t --schema-registry {registry}",
+        "kafka-avro-console-consumer --topic t --partition 0 --offset earliest --property schema.registry.url={registry}",
+    ],
+)
+def test_consumer_decodes_with_the_new_schema(ports, tmp_path, line):
     output = tmp_path / "output"
-    line = f"consume t --bootstrap-server 127.0.0.1:{ports[0]} --schema-registry 127.0.0.1:{ports[1]}"
+
+    def printed():
+        return output.read_text().replace(" ", "")
+
     with ExitStack() as stack:
         with broker_with_order(ports, "qty", "cents"):
-            file = stack.enter_context(output.open("w"))
-            command = [sys.executable, "-m", "pykbroker", *line.split()]
-            consumer = stack.enter_context(subprocess.Popen(command, stdout=file, stderr=file))
-            stack.callback(consumer.kill)
-            eventually(lambda: '{"qty": 1, "cents": 2}' in output.read_text())
+            stack.enter_context(running(line, ports, output))
+            eventually(lambda: '{"qty":1,"cents":2}' in printed(), what=output.read_text)
         eventually(lambda: "All brokers are down" in output.read_text())
         with broker_with_order(ports, "cents", "qty") as broker:
             broker.produce("t", b"\0\0\0\0\x01\x06\x08")
-            eventually(lambda: '{"cents": 3, "qty": 4}' in output.read_text(), what=output.read_text)
+            eventually(lambda: '{"cents":3,"qty":4}' in printed(), what=output.read_text)
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        "produce counts --value-schema count.avsc --schema-registry {registry}",
+        "kafka-avro-console-producer --topic counts --property value.schema.file=count.avsc"
+        " --property schema.registry.url={registry}",
+    ],
+)
+def test_producer_waits_for_the_registry_and_registers_again(ports, tmp_path, line):
+    output = tmp_path / "output"
+    (tmp_path / "count.avsc").write_text('"int"')
+
+    with ExitStack() as stack:
+        with broker_with_order(ports, "qty", "cents") as broker:
+            producer = stack.enter_context(running(line, ports, output))
+            producer.stdin.write(b"1\n")
+            assert broker.records("counts", 1)[0].value == b"\0\0\0\0\x02\x02"
+        eventually(lambda: "All brokers are down" in output.read_text())
+        producer.stdin.write(b"3\n")
+        eventually(lambda: "Waiting for the schema registry" in output.read_text(), what=output.read_text)
+
+        with Broker(port=ports[0]) as broker:
+            broker.create_topic("counts")
+            broker.open_schema_registry(ports[1])
+            assert broker.records("counts", 1)[-1].value == b"\0\0\0\0\x01\x06"

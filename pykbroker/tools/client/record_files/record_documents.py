@@ -26,7 +26,7 @@ from pykbroker.tools.client.record_files.foreign_records import (
 )
 from pykbroker.tools.client.record_files.import_options import ImportOptions
 from pykbroker.tools.client.record_files.import_state import ImportState
-from pykbroker.tools.client.record_files.schema_encoding import PARTS, Encoded, encode_string, encode_text
+from pykbroker.tools.client.record_files.schema_encoding import PARTS, Encoded, encode_cell, encode_string
 from wire.records.json_lines import KNOWN_FIELDS, bytes_of, record_from_json, to_json_value
 from wire.records.record import Record
 
@@ -220,7 +220,7 @@ def encode_typed(document: Document, topic: str, part: str, state: ImportState) 
     if cell.startswith("\0") or state.encodings.get(part) in DECODERS:
         return None
     is_csv = document.origin in (Origin.CSV, Origin.SPARK_CSV)
-    return encode_text(encode, cell.encode()) if is_csv else encode_string(encode, cell)
+    return encode_cell(encode, cell) if is_csv else encode_string(encode, cell)
 
 
 def with_encoded(record: Record, encoded: dict[str, Encoded]) -> Record:

@@ -9,6 +9,7 @@ from __future__ import annotations
 import json
 from collections import defaultdict
 from collections.abc import Callable, Iterable
+from contextlib import suppress
 from typing import NamedTuple
 
 from wire.records.record import Record
@@ -30,13 +31,22 @@ class Encoded(bytes):
 
 
 def encode_text(encode: Encode, text: bytes) -> Encoded:
-    """Encode a line or a cell. It is JSON, but a string may lack its quotes. Raise ValueError."""
+    """Encode a line. It is JSON, but a string may lack its quotes. Raise ValueError."""
     try:
         return Encoded(encode(text))
     except ValueError:
         if is_clearly_json(text):
             raise
     return Encoded(encode(json.dumps(text.decode()).encode()))
+
+
+def encode_cell(encode: Encode, cell: str) -> Encoded:
+    """Encode a CSV cell. It stays text if the schema allows that, unless it is an object or an array. Raise ValueError."""
+    # A JSON Schema without a `type` accepts any string, so an object must not be tried as one.
+    if not cell.lstrip().startswith(("{", "[")):
+        with suppress(ValueError):
+            return Encoded(encode(json.dumps(cell).encode()))
+    return encode_text(encode, cell.encode())
 
 
 def encode_string(encode: Encode, text: str) -> Encoded:

@@ -119,6 +119,14 @@ class RegistryClient:
         self._cache = {}
         self._failures = {}
 
+    def is_available(self) -> bool:
+        """Return whether the registry responds, other than with a server error."""
+        try:
+            self._request("/config")
+        except SchemaUnavailable as error:
+            return error.status is not None and error.status < HTTPStatus.INTERNAL_SERVER_ERROR
+        return True
+
     def by_id(self, schema_id: int | str) -> Schema:
         """Return the schema with an ID or a GUID."""
         return self._cached(schema_id, lambda: self.parse(self.document_by_id(schema_id)))
@@ -339,9 +347,9 @@ class RegistryClient:
             document = None
         if response.status == 401:
             if "Authorization" in self._headers:
-                raise SchemaUnavailable(f"{self.name} rejected the credentials (status 401)")
+                raise SchemaUnavailable(f"{self.name} rejected the credentials (status 401)", status=401)
             raise SchemaUnavailable(
-                f"{self.name} requires authentication; use http://USER:PASSWORD@HOST:PORT"
+                f"{self.name} requires authentication; use http://USER:PASSWORD@HOST:PORT", status=401
             )
         if response.status != 200 and isinstance(document, dict):
             message, code = shorten(str(document.get("message")), 300), document.get("error_code")

@@ -123,6 +123,23 @@ def test_only_readable_values_are_encoded(broker, tmp_path, name, text, value):
     assert stored(broker) == [(None, value)]
 
 
+@pytest.mark.parametrize(
+    ("avro_type", "cell", "value"),
+    [
+        ('"string"', '"""q"""', '"q"'),
+        ('["null", "string"]', "null", "null"),
+        ('["long", "string"]', "42", "42"),
+        ('"long"', "42", 42),
+        ('"boolean"', "true", True),
+    ],
+)
+def test_cell_stays_text_if_the_schema_allows_it(broker, tmp_path, avro_type, cell, value):
+    (avsc := tmp_path / "a.avsc").write_text(avro_type)
+    (path := tmp_path / "a.csv").write_text(f"value\n{cell}\n")
+    broker.load("orders", path, schema=avsc)
+    assert stored(broker, decoded=True) == [(None, value)]
+
+
 def test_decimal_keeps_all_digits(broker, tmp_path):
     (decimal := tmp_path / "a.avsc").write_text(
         '{"type": "bytes", "logicalType": "decimal", "precision": 30, "scale": 2}'
