@@ -35,6 +35,17 @@ MODULES = {
 }
 MODULES |= {name: f"pykbroker.cli.kafka_scripts.{name.replace('-', '_')}" for name in KAFKA_SCRIPTS}
 MODULES["import"] = "pykbroker.cli.records.import_records"  # `import` is a Python keyword.
+SECTIONS = {
+    "Run a broker": ("dev", "serve", "cluster", "run"),
+    "Daily work": ("produce", "consume", "topic", "group", "lag", "console", "copy", "apply"),
+    "Save and load data": ("backup", "restore", "remove-from-backup", "export", "import"),
+    "Configure and secure": ("config", "settings", "user", "acl", "tls"),
+    "Maintain and repair": ("reassign", "transactions", "verify-logs", "recover", "copy-metadata"),
+    "Test clients and brokers": ("fault", "tap", "record", "replay", "conformance"),
+    "Run other servers": ("registry", "zookeeper"),
+    "About pykbroker": ("manual", "version", "compile"),
+}
+"""The commands that --help lists, by job. Those that most users need come first."""
 ALIASES = {
     "acls": "acl",
     "configs": "config",
@@ -52,6 +63,14 @@ def print_version(context: click.Context, _option: click.Parameter, given: bool)
         context.exit(context.invoke(version) or 0)
 
 
+def print_scripts(context: click.Context, _option: click.Parameter, given: bool) -> None:
+    if given and not context.resilient_parsing:
+        formatter = context.make_formatter()
+        commands.format_section(formatter, "Replacements for Kafka's scripts", sorted(KAFKA_SCRIPTS))
+        click.echo(formatter.getvalue(), nl=False)
+        context.exit()
+
+
 @command_group(
     "pykbroker serve",
     "pykbroker topic create orders",
@@ -59,6 +78,8 @@ def print_version(context: click.Context, _option: click.Parameter, given: bool)
     name="pykbroker",
     modules=MODULES,
     aliases=ALIASES,
+    sections=SECTIONS,
+    epilog="Kafka's scripts are commands too; `pykbroker --list-scripts` lists them.",
     context_settings={"help_option_names": ["--help", "-h"]},
 )
 @click.option(
@@ -68,6 +89,14 @@ def print_version(context: click.Context, _option: click.Parameter, given: bool)
     expose_value=False,
     callback=print_version,
     help="Show the version.",
+)
+@click.option(
+    "--list-scripts",
+    is_flag=True,
+    is_eager=True,
+    expose_value=False,
+    callback=print_scripts,
+    help="List kafka-topics and Kafka's other scripts.",
 )
 def commands() -> None:
     """A Kafka-compatible broker, and tools for any Kafka cluster."""

@@ -25,7 +25,6 @@ if TYPE_CHECKING:
 
 PATH_METAVARS = "FILE", "DIR", "FILE|DIR"
 """The metavars of parameters that take a path."""
-SCRIPTS_HEADING = "Replacements for Kafka's scripts"
 SYNONYMS = {
     "add": "create",
     "alter": "set",
@@ -140,6 +139,7 @@ class CommandGroup(WithExamples, click.Group):
         modules: The module of each lazily imported command. The command's function has the module's name.
         aliases: Maps other names to commands.
         default_command: The command that runs if none is named.
+        sections: The commands that --help lists, by heading. By default, it lists all of them.
     """
 
     command_class = Command
@@ -150,12 +150,14 @@ class CommandGroup(WithExamples, click.Group):
         modules: Mapping[str, str] | None = None,
         aliases: Mapping[str, str] | None = None,
         default_command: str | None = None,
+        sections: Mapping[str, Sequence[str]] | None = None,
         **kwargs: Any,
     ) -> None:
         super().__init__(*args, **kwargs)
         self.modules = modules or {}
         self.aliases = aliases or {}
         self.default_command = default_command
+        self.sections = sections
 
     def command(self, *examples: str, **kwargs: Any) -> Callable[[Callable[..., Any]], click.Command]:  # type: ignore[override]
         """Return a decorator that adds a function as a command with these examples."""
@@ -224,18 +226,14 @@ class CommandGroup(WithExamples, click.Group):
         return f"describe {name}" if "describe" in known and len(args) == 1 else None
 
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
-        """List the commands, with the replacements for Kafka's scripts in a section of their own."""
-        names = self.list_commands(ctx)
-        scripts = [name for name in names if name.startswith("kafka-")]
-        for heading, listed in (
-            ("Commands", [name for name in names if name not in scripts]),
-            (SCRIPTS_HEADING, scripts),
-        ):
-            # The formatter wraps a long summary.
-            rows = [(name, self.outline(name).get_short_help_str(limit=sys.maxsize)) for name in listed]
-            if rows:
-                with formatter.section(heading):
-                    formatter.write_dl(rows)
+        for heading, names in (self.sections or {"Commands": self.list_commands(ctx)}).items():
+            self.format_section(formatter, heading, names)
+
+    def format_section(self, formatter: click.HelpFormatter, heading: str, names: Sequence[str]) -> None:
+        """List commands with their summaries. The formatter wraps a long one."""
+        rows = [(name, self.outline(name).get_short_help_str(limit=sys.maxsize)) for name in names]
+        with formatter.section(heading):
+            formatter.write_dl(rows)
 
     def outline(self, name: str) -> click.Command:
         """Return a command that has at least its help text. To import all commands for --help would take a second."""

@@ -56,7 +56,11 @@ def registry(
         "FILE", "Client settings for brokers that require SASL or TLS.", envvar="PYKBROKER_COMMAND_CONFIG"
     ),
 ) -> int:
-    """Run a schema registry until Ctrl-C. It stores its schemas in the cluster, in the topic _schemas."""
+    """Run a schema registry; to register schemas, use `apply`.
+
+    It runs until Ctrl-C, and stores its schemas in the cluster, in the topic _schemas. `pykbroker restore` restores them
+    from a backup. For development, `pykbroker dev --schema-registry` runs a broker and a registry together.
+    """
     configure_process(log_level)
     client = None if command_config is None else read_client_settings(command_config)
     command_line = CommandLine(

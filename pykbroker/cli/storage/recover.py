@@ -70,10 +70,10 @@ def recover(
         "HOST:PORT[,...]", "The ZooKeeper servers, if the broker does not store the metadata itself."
     ),
 ) -> None:
-    """Recover lost topics from a stopped broker's logs.
+    """Rebuild lost metadata; for a backup, use `restore`.
 
-    It restores the topics that the metadata no longer lists, and replaces a corrupt metadata store. Run it as the
-    broker's user, and in a cluster on every broker in turn. See `pykbroker manual failures`.
+    From a stopped broker's logs, it recovers the topics that the metadata no longer lists, and replaces a corrupt metadata
+    store. Run it as the broker's user, and in a cluster on every broker in turn. See `pykbroker manual failures`.
     """
     program_log.configure("warning")
     settings, paths, *_ = load(config, os.environ, sets, NamedOptions(None, data_dir, None, zookeeper))

@@ -36,10 +36,10 @@ def record(
     ),
     max_size: int = option("MB", "The maximum size of the file.", shown_default=1000, minimum=1),
 ) -> None:
-    """Record client traffic for `pykbroker replay`.
+    """Capture clients' requests; to save records, use `export`.
 
-    Point the clients at the printed address instead of the broker, and stop with Ctrl-C. The file contains the requests
-    with their timing, including produced records, but no passwords or tokens.
+    Point the clients at the printed address instead of the broker, and stop with Ctrl-C. The file is for
+    `pykbroker replay`. It contains the requests with their timing, including produced records, but no passwords or tokens.
     """
     budget = MemoryBudget(MAX_BUFFERED_MEGABYTES * MEGABYTE, MAX_MESSAGE_BYTES)
     recorder = Recorder(create_private_file(file), max_size * MEGABYTE, print_notice)

@@ -33,11 +33,11 @@ def replay(
     output: str = OUTPUT,
     cluster: Cluster = CLUSTER,
 ) -> int:
-    """Replay a file from `pykbroker record`.
+    """Replay captured requests; to resend records, use `copy`.
 
-    It reproduces the connections, the order of the requests and their timing, and writes to the broker what the
-    recorded clients wrote. The exit code is 1 if any response has other error codes than the recorded one, or if
-    the recording lacks a request.
+    It reproduces the connections in a file from `pykbroker record`, with the order and the timing of their requests, and
+    writes to the broker what the recorded clients wrote. The exit code is 1 if any response has other error codes than
+    the recorded one, or if the recording lacks a request.
     """
     outcome, factor = ReplayOutcome(), parse_speed(speed)
     try:

@@ -8,9 +8,10 @@ from collections.abc import Iterator
 
 import click
 import pytest
+from click.testing import CliRunner
 
 from pykbroker import cli
-from pykbroker.cli.commands import MODULES, commands
+from pykbroker.cli.commands import KAFKA_SCRIPTS, MODULES, commands
 from pykbroker.cli.common.command_tree import Command, CommandGroup, import_command, read_help
 from pykbroker.cli.conformance_suite import suite_run
 from pykbroker.errors import StartError
@@ -49,6 +50,15 @@ def test_summary_in_the_source_is_that_of_the_command() -> None:
     for name, module in MODULES.items():
         outline = click.Command(name, help=read_help(module))
         assert outline.get_short_help_str(80) == import_command(module).get_short_help_str(80)
+
+
+def test_help_lists_each_command_once_and_leaves_the_scripts_to_their_own_list() -> None:
+    def listed(option: str) -> list[str]:
+        text = CliRunner().invoke(commands, [option]).output
+        return re.findall(r"^  (?!pykbroker)([a-z][a-z-]+)(?:  |$)", text, re.MULTILINE)
+
+    assert sorted(listed("--help")) == sorted(MODULES.keys() - KAFKA_SCRIPTS)
+    assert listed("--list-scripts") == sorted(KAFKA_SCRIPTS)
 
 
 def parse_example(example: str, context: click.Context) -> None:

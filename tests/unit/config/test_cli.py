@@ -97,7 +97,10 @@ def test_help_summaries_are_not_truncated(
     """Click truncates a summary that does not fit into 80 columns."""
     monkeypatch.setenv("COLUMNS", "80")
     assert cli.main(arguments) == 0
-    listed = capsys.readouterr().out.partition("Commands:\n")[2].partition("\n\n")[0].splitlines()
+    commands = (
+        capsys.readouterr().out.partition("Options:\n")[2].partition("\n\n")[2].partition("Examples:")[0]
+    )
+    listed = [line for line in commands.splitlines() if line.startswith(" ")]
     assert len(listed) > 2
     assert [line for line in listed if not line.endswith(".")] == []
     assert [line for line in listed if line.endswith("...")] == []

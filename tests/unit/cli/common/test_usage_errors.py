@@ -135,7 +135,7 @@ def test_errors_inside_exception_groups_set_the_exit_code(
     assert capsys.readouterr().err == "pykbroker: no server took us\n"
 
 
-def test_help_has_complete_summaries() -> None:
-    text = CliRunner().invoke(commands, ["--help"]).output
+def test_list_of_scripts_has_complete_summaries() -> None:
+    text = CliRunner().invoke(commands, ["--list-scripts"]).output
     assert "kafka-server-start" in text
-    assert "..." not in text.partition("Commands:")[2]
+    assert "..." not in text
