@@ -20,6 +20,7 @@ import tempfile
 import time
 from contextlib import ExitStack
 from pathlib import Path
+from statistics import median
 
 import failover
 import idle_partitions
@@ -31,7 +32,7 @@ import testing
 from fleet import run_fleet
 from nodes import running_cluster
 from small_requests import many_connections, metadata, produce_one
-from table import Results, Row, render_medians
+from table import Results, Row, advantage, render_medians
 
 PAGE = Path(__file__).parents[1] / "docs" / "performance.md"
 README = Path(__file__).parents[1] / "README.md"
@@ -52,14 +53,6 @@ BROKER_ROWS = [
     Row("start", "ms", "startup to the first response, ms", False),
     Row("start", "mb", "memory when it has settled, MB", False),
 ]
-README_ROWS = {
-    ("produce 100 B, franz-go", "rate"),
-    ("consume 100 B, franz-go", "rate"),
-    ("Produce 50 connections", "rate"),
-    ("service", "cpu_us"),
-    ("start", "ms"),
-    ("start", "mb"),
-}
 SERVICE_SHAPES = {
     "service": "12 partitions, 2,000 records/s",
     "keyed": "100 partitions, 2,000 records/s",
@@ -83,6 +76,19 @@ REPLICA_ROWS = [
     Row("1 KiB", "cpu_us", "produce 1 KiB, CPU time per record, us", False),
     Row(replicated.LATENCY, "p50", "one record at a time, median ms", False),
 ]
+COMPARISONS = {
+    "durable": (run.DURABLE_ROWS, "one broker; both flush"),
+    "broker": (BROKER_ROWS, "one broker; neither flushes"),
+    "replicas": (REPLICA_ROWS, "three replicas; only pykbroker flushes"),
+}
+"""The rows and the settings of each table that compares the two brokers."""
+HEADLINES = [
+    ("broker", "start", "ms"),
+    ("broker", "start", "mb"),
+    ("durable", "Produce 50 connections", "rate"),
+    ("broker", "consume 100 B, franz-go", "rate"),
+]
+"""The table, the measure and the key of the README's rows. It also has the worst row of all COMPARISONS."""
 CLIENT_ROWS = [
     Row("waiting", "cpu_percent", "100 group members that wait for records", False),
     Row("Produce", "cpu_percent", "1,000 one-record Produce requests per second", False),
@@ -102,7 +108,7 @@ def broker_table(is_trial: bool) -> str:
             targets.append(target)
         scale = 0.001 if is_trial else 0.5
         run.measure_all(targets, results, set(run.KINDS), scale, rounds, rounds, BROKER_ROWS)
-    return render_medians(results, BROKER_ROWS, COMPARED, with_ratio=True)
+    return render_medians(results, BROKER_ROWS, COMPARED, compares=True)
 
 
 def durable_table(is_trial: bool) -> str:
@@ -110,7 +116,7 @@ def durable_table(is_trial: bool) -> str:
     results = run.measure_durable(
         ["pykbroker", "kafka"], set(run.KINDS), 0.001 if is_trial else 1.0, rounds, rounds
     )
-    return render_medians(results, run.DURABLE_ROWS, COMPARED, with_ratio=True)
+    return render_medians(results, run.DURABLE_ROWS, COMPARED, compares=True)
 
 
 def services_table(is_trial: bool) -> str:
@@ -131,7 +137,7 @@ def replicas_table(is_trial: bool) -> str:
     kinds = {"produce", "latency", "requests", "service"}
     with tempfile.TemporaryDirectory(prefix="replicated-") as folder:
         replicated.measure(results.brokers, Path(folder), results, kinds, arguments)
-    return render_medians(results, REPLICA_ROWS, COMPARED, with_ratio=True)
+    return render_medians(results, REPLICA_ROWS, COMPARED, compares=True)
 
 
 def failover_table(is_trial: bool) -> str:
@@ -155,7 +161,13 @@ def scaling_table(is_trial: bool) -> str:
         # The sizes end where they begin, so they can be repeated for three rounds.
         first, *steps = scale_out.SIZES
         results = scale_out.measure([first, *steps * 3])
-    return render_medians(results, scale_out.ROWS, results.brokers)
+    table = render_medians(results, scale_out.COST_ROWS, results.brokers)
+    spread = max(
+        median(results.values(row, step)) for row in scale_out.SPREAD_ROWS for step in results.brokers
+    )
+    return (
+        f"{table} Afterwards, the brokers' numbers of replicas and of leaders differ by {spread:.0f} or less."
+    )
 
 
 def clients_table(is_trial: bool) -> str:
@@ -218,25 +230,28 @@ def table_of(page: str, name: str) -> str:
 
 
 def readme_table(page: str) -> str:
-    """Return the README's excerpt of the page's broker table: README_ROWS, and the row with the worst ratio."""
-    heading, separator, *lines, _, note = table_of(page, "broker").splitlines()
-    line_of = dict(zip(BROKER_ROWS, lines, strict=True))
+    """Return the README's excerpt of the page: the HEADLINES, and the worst comparison."""
+    cells_of = {}
+    advantages = {}
+    for name, (rows, settings) in COMPARISONS.items():
+        _heading, _separator, *lines, _, _note = table_of(page, name).splitlines()
+        for row, line in zip(rows, lines, strict=True):
+            title, ours, theirs, verdict = line.strip("| ").split(" | ")
+            key = name, row.measure, row.key
+            cells_of[key] = [title, settings, ours, theirs, verdict]
+            advantages[key] = advantage(row, ours, theirs)
 
-    def advantage(row: Row) -> float:
-        ratio = float(line_of[row].split("|")[-2])
-        return ratio if row.more_is_better else 1 / ratio
-
-    worst = min(BROKER_ROWS, key=advantage)
-    line_of[worst] = line_of[worst].replace(worst.title, f"{worst.title} (the worst ratio)")
-    chosen = [line_of[row] for row in BROKER_ROWS if row is worst or (row.measure, row.key) in README_ROWS]
-    return "\n".join([heading, separator, *chosen, "", note])
+    worst = min(advantages, key=lambda key: advantages[key])
+    cells_of[worst][0] += " (the worst row)"
+    shown = [key for key in HEADLINES if key != worst] + [worst]
+    lines = [f"| {' | '.join(cells_of[key])} |" for key in shown]
+    return "\n".join(["|  | settings | pykbroker | Kafka | pykbroker is |", "|---|---|---|---|---|", *lines])
 
 
 def write_pages(page: str) -> None:
     PAGE.write_text(page, encoding="utf-8")
     readme = README.read_text(encoding="utf-8")
-    readme = replace_table(readme, "durable", table_of(page, "durable"))
-    README.write_text(replace_table(readme, "broker", readme_table(page)), encoding="utf-8")
+    README.write_text(replace_table(readme, "headlines", readme_table(page)), encoding="utf-8")
 
 
 def replace_table(page: str, name: str, table: str) -> str:

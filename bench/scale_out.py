@@ -36,13 +36,16 @@ BUSY_TOPIC = "topic-0"
 RECORD_BYTES = 10_000
 WRITE_INTERVAL_S = 0.02
 MEASURE = "scaling"
-ROWS = [
+COST_ROWS = [
     Row(MEASURE, "copies", "replicas copied", False),
     Row(MEASURE, "seconds", "duration, s", False),
     Row(MEASURE, "write_s", "longest write, s", False, 2),
+]
+SPREAD_ROWS = [
     Row(MEASURE, "replica_spread", "largest difference between two brokers, replicas", False),
     Row(MEASURE, "leader_spread", "largest difference between two brokers, leaders", False),
 ]
+ROWS = COST_ROWS + SPREAD_ROWS
 
 
 def fill(cluster: RunningCluster, partitions: int, megabytes: int) -> None:

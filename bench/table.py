@@ -1,6 +1,7 @@
 """Collect figures by round, and print their medians and ratios as a Markdown table.
 
-A ratio is the median of the per-round ratios, so a temporary slowdown of the machine affects both sides.
+A ratio is the median of the per-round ratios, so a temporary slowdown of the machine affects both sides. The manual's tables
+instead compare the two medians that they show, so that a reader can check the result.
 """
 
 from __future__ import annotations
@@ -10,6 +11,7 @@ from math import comb
 from statistics import median
 
 MAX_SPREAD = 0.1  # The maximum relative width of the median's confidence interval.
+TIE_FACTOR = 1.15  # The manual's figures count as equal if they differ by less.
 ALPHA = 0.1  # The probability that the true median is outside that interval.
 
 
@@ -84,7 +86,7 @@ def render(results: Results, rows: list[Row]) -> str:
     return "\n".join(lines)
 
 
-def render_medians(results: Results, rows: list[Row], headings: list[str], with_ratio: bool = False) -> str:
+def render_medians(results: Results, rows: list[Row], headings: list[str], compares: bool = False) -> str:
     """Render a table for the manual, with one figure per cell and the number of rounds below it.
 
     Raises:
@@ -92,17 +94,31 @@ def render_medians(results: Results, rows: list[Row], headings: list[str], with_
     """
     if results.errors:
         raise ValueError("\n".join(results.errors))
-    if with_ratio:
-        headings = [*headings, "ratio"]
+    if compares:
+        headings = [*headings, f"{headings[0]} is"]
     lines = [_line(["", *headings]), "|---" * (1 + len(headings)) + "|"]
     for row in rows:
         cells = [two_digits(median(results.values(row, name))) for name in results.brokers]
-        if with_ratio:
-            cells.append(two_digits(median(results.ratios(row, results.brokers[1]))))
+        if compares:
+            cells.append(verdict(advantage(row, *cells)))
         lines.append(_line([row.title, *cells]))
     rounds = len(results.values(rows[0], results.brokers[0]))
     lines += ["", "One round." if rounds == 1 else f"Medians of {rounds} rounds."]
     return "\n".join(lines)
+
+
+def advantage(row: Row, our_cell: str, their_cell: str) -> float:
+    """Return the factor by which our figure is better. It is below 1 if ours is worse."""
+    ours, theirs = (float(cell.replace(",", "")) for cell in (our_cell, their_cell))
+    return ours / theirs if row.more_is_better else theirs / ours
+
+
+def verdict(factor: float) -> str:
+    if factor >= TIE_FACTOR:
+        return f"{two_digits(factor)} times better"
+    if 1 / factor >= TIE_FACTOR:
+        return f"{two_digits(1 / factor)} times worse"
+    return "about equal"
 
 
 def two_digits(value: float) -> str:

@@ -87,9 +87,9 @@ def test_readme_has_the_figures_of_the_manual_and_the_worst_ratio(monkeypatch: p
     report = run_path(str(BENCH / "report.py"))
     page = report["PAGE"].read_text(encoding="utf-8")
     assert report["readme_table"](page) in report["README"].read_text(encoding="utf-8")
-    for title, ratio in (("transactions/s", 0.01), ("median ms", 100)):
-        changed = re.sub(f"{title} .*", f"{title} | 1 | 1 | {ratio} |", page)
-        assert f"{title} (the worst ratio)" in report["readme_table"](changed)
+    for title, ours in (("transactions/s", 0.01), ("median ms", 100)):
+        changed = re.sub(f"{title} .*", f"{title} | {ours} | 1 | 100 times worse |", page)
+        assert f"{title} (the worst row)" in report["readme_table"](changed)
 
 
 def test_report_has_one_figure_per_cell_and_rejects_a_failed_run() -> None:
@@ -99,8 +99,11 @@ def test_report_has_one_figure_per_cell_and_rejects_a_failed_run() -> None:
         results.add("produce", "a", {"rate": rate})
         results.add("produce", "b", {"rate": rate / 2})
     rows = [table["Row"]("produce", "rate", "records/s", True)]
-    text = table["render_medians"](results, rows, ["A", "B"], with_ratio=True)
-    assert "| records/s | 1,200,000 | 620,000 | 2.0 |" in text
+    text = table["render_medians"](results, rows, ["A", "B"], compares=True)
+    assert "| records/s | 1,200,000 | 620,000 | 1.9 times better |" in text
+    costs = [table["Row"]("produce", "rate", "ms", False)]
+    assert "| 1.9 times worse |" in table["render_medians"](results, costs, ["A", "B"], compares=True)
+    assert table["verdict"](0.63 / 0.64) == "about equal"
     results.errors.append("timed out")
     with pytest.raises(ValueError, match="timed out"):
         table["render_medians"](results, rows, ["A", "B"])
