@@ -183,7 +183,7 @@ def case(
         also: Other requests that the case sends, in any version.
         needs: Further preconditions (needs.py).
         line: "3.9" or "4.x", if the case applies to only one Kafka release line.
-        differs: The entry in docs/differences.md, if the case also accepts pykbroker's different behavior.
+        differs: The entry in docs/reference/all-differences.md, if the case also accepts pykbroker's different behavior.
         guards_data: A wrong response in the case means that records or offsets are lost, duplicated or exposed.
         slow: The case waits for seconds or for a minute, so `--quick` leaves it out.
         profile: The file in reference/profiles with settings that satisfy `needs`, if observable.properties does not. The

@@ -16,8 +16,8 @@ from wire.errors import ErrorCode
 class Behavior:
     """The responses that vary between pykbroker and the releases of Kafka.
 
-    The name in brackets is the row of docs/differences.md. api/emulation/single_voter.py covers [no-quorum], and the
-    recorded ApiVersions response of each release covers [advertised-features].
+    The name in brackets is the row of docs/reference/all-differences.md. api/emulation/single_voter.py covers [no-quorum],
+    and the recorded ApiVersions response of each release covers [advertised-features].
     """
 
     # --- settings

@@ -120,7 +120,7 @@ def test_named_classes_have_the_same_members() -> None:
     classes += [f"[{name}]" for name in POSIX_CLASSES]
     classes += [r"\d", r"\s", r"\w", r"\D", r"\S", r"\W"]
     jobs = [[each, *ASCII, *LETTERS_OF_SCRIPTS] for each in classes]
-    # With `(?i)`, RE2/J omits some upper-case letters from `\p{Ll}`, which docs/differences.md lists.
+    # With `(?i)`, RE2/J omits some upper-case letters from `\p{Ll}`, which docs/reference/all-differences.md lists.
     jobs += [[f"(?i){each}", *ASCII] for each in classes if each != r"\p{Ll}"]
     assert None not in compare(jobs)
 

@@ -41,7 +41,9 @@ def test_every_difference_that_a_case_names_is_explained() -> None:
         for word in call.keywords
         if word.arg == "differs" and isinstance(word.value, ast.Constant) and word.value.value
     }
-    explained = set(re.findall(r"^\| ([a-z0-9-]+) \|", (ROOT / "docs" / "differences.md").read_text(), re.M))
+    explained = set(
+        re.findall(r"^\| ([a-z0-9-]+) \|", (ROOT / "docs/reference/all-differences.md").read_text(), re.M)
+    )
     assert named <= explained
 
 

@@ -29,7 +29,7 @@ def result(outcome: str, reason: str = "", method: str = METHOD) -> Result:
 
 
 def test_listed_differences_are_rows_of_the_manual() -> None:
-    text = (ROOT / "docs/differences.md").read_text(encoding="utf-8")
+    text = (ROOT / "docs/reference/all-differences.md").read_text(encoding="utf-8")
     rows = {row[1]: row[0] for row in re.finditer(r"^\| ([a-z0-9-]+) \|.*", text, re.MULTILINE)}
     for entry in known_failures():
         assert entry.text, f"{entry.pattern} would explain any failure"

@@ -1,4 +1,4 @@
-"""Stock clients work just below each limit of docs/broker/limits.md, and get a clear refusal above it."""
+"""Stock clients work just below each limit of docs/reference/all-limits.md, and get a clear refusal above it."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A streams member with a user endpoint can join early (differences.md: streams-endpoint-missing-topic)."""
+"""A streams member with a user endpoint can join early (all-differences.md: streams-endpoint-missing-topic)."""
 
 from contextlib import closing
 

@@ -172,9 +172,9 @@ def test_nightly_backup_restores_a_deleted_topic_and_a_lost_machine(machines: Ma
 def test_one_broker_is_backed_up_and_restored(machines: Machines, store: str) -> None:
     (machines.home("a") / "lib" / store).mkdir(parents=True)
     start_cluster(machines, single_broker_settings(), "a")
-    machines.follow("backup.md", "Back up one broker")
+    machines.follow("copy-a-node.md", "Back up one broker")
     machines.run("a", f"pykbroker topic delete orders --yes {BOOTSTRAP}")
-    machines.follow("backup.md", "Restore one broker")
+    machines.follow("copy-a-node.md", "Restore one broker")
     assert (machines.home("a") / "lib" / store / "version-2").is_dir()
     assert ("log.zk" in machines.logs()) == (store == "log.zk")
     assert consumed_values(machines) == ["first"]
@@ -184,15 +184,15 @@ def test_one_broker_is_backed_up_and_restored(machines: Machines, store: str) ->
 def test_cluster_is_restored_from_its_newest_backup(machines: Machines) -> None:
     start_cluster(machines, cluster_settings())
     machines.run("a", f"pykbroker topic create deleted {BOOTSTRAP}")
-    machines.follow("backup.md", "Back up a running cluster")
-    machines.follow("backup.md", "Back up one broker")
+    machines.follow("copy-a-node.md", "Back up a running cluster")
+    machines.follow("copy-a-node.md", "Back up one broker")
     produce(machines, "second")
     machines.run("a", f"pykbroker topic delete deleted --yes {BOOTSTRAP}")
     for name in "bc":
-        for step in steps_of("backup.md", "Back up one broker"):
+        for step in steps_of("copy-a-node.md", "Back up one broker"):
             machines.perform(step._replace(machines=[name]))
     produce(machines, "lost")
-    machines.follow("backup.md", "Restore a cluster")
+    machines.follow("copy-a-node.md", "Restore a cluster")
     assert consumed_values(machines) == ["first", "second"]
     assert machines.run("a", f"pykbroker kafka-topics --list --exclude-internal {BOOTSTRAP}").split() == [
         "orders"

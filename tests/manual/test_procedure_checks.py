@@ -24,6 +24,7 @@ FAILING = "".join(f"{name}() {{ return 1; }}\n" for name in ("pykbroker", "curl"
         "damaged-replicas.md",
         "quorum.md",
         "backup.md",
+        "copy-a-node.md",
         "upgrading.md",
         "older-versions.md",
     ],

@@ -49,7 +49,7 @@ def test_upgrade_is_tested_from_every_earlier_release() -> None:
     _newest, *earlier = re.findall(r"^## (.+)", (DOCS.parent / "CHANGELOG.md").read_text(), re.MULTILINE)
     versions = {heading.split()[0] for heading in earlier}
     assert versions
-    assert versions <= RELEASES.keys(), "add the commit of each release to docs/compatibility.md"
+    assert versions <= RELEASES.keys(), "add the commit of each release to docs/development/stored-formats.md"
 
 
 @pytest.mark.timeout(900)

@@ -72,7 +72,7 @@ class Result:
     step: str = ""  # The setup step that failed, if that was not what the check tests.
     duration_s: float = 0.0
     exchanges: list[dict[str, Any]] = field(default_factory=list)
-    difference: str | None = None  # The row of docs/differences.md that the case also accepts.
+    difference: str | None = None  # The row of docs/reference/all-differences.md that the case also accepts.
     culprit: str = ""  # The API whose response was wrong. It can differ from `api`, which the case tests.
     undeclared: str = ""  # The API of a request for which the case should have declared ClusterChanges().
 

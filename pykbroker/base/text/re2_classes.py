@@ -94,7 +94,7 @@ def names_of(character: str) -> frozenset[str]:
 def script_of(character: str) -> str:
     """Return the script that the character's Unicode name begins with, because Python has no table of scripts.
 
-    That is exact for ASCII, and therefore for topic names. docs/differences.md describes the exceptions.
+    That is exact for ASCII, and therefore for topic names. docs/reference/all-differences.md describes the exceptions.
     """
     if unicodedata.category(character) in (UNASSIGNED, "Co", "Cs"):
         return "Unknown"

@@ -70,7 +70,7 @@ TRANSITIONS: dict[TxnState, frozenset[TxnState]] = {
 
 
 def diagram() -> str:
-    """Return the transitions as a Mermaid state diagram, for docs/guarantees/transactions.md."""
+    """Return the transitions as a Mermaid state diagram, for docs/development/coordinator-states.md."""
     lines = ["stateDiagram-v2", f"    [*] --> {TxnState.EMPTY.label}"]
     shown = [state for state in TxnState if state is not TxnState.PREPARE_EPOCH_FENCE]
     for state in shown:

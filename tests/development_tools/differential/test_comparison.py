@@ -142,7 +142,7 @@ def test_reference_failure_excuses_only_the_failed_entry() -> None:
 
 
 def test_every_known_difference_has_a_reason_or_a_documented_entry() -> None:
-    docs = (ROOT / "docs" / "differences.md").read_text()
+    docs = (ROOT / "docs/reference/all-differences.md").read_text()
     for entry in load_known():
         assert bool(entry.reason) != bool(entry.difference), entry
         assert not entry.difference or f"| {entry.difference} |" in docs, entry

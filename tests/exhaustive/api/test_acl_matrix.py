@@ -111,7 +111,7 @@ class KnownDifference(NamedTuple):
     """A deliberate difference from Kafka.
 
     Attributes:
-        name: Its entry in docs/differences.md.
+        name: Its entry in docs/reference/all-differences.md.
         lines: The prefix of the affected requests.
         ours: A substring of pykbroker's result.
         kafka: The Kafka versions that differ.
@@ -201,7 +201,7 @@ def test_authorization_results_match_kafkas() -> None:
 
 
 def test_known_differences_are_documented() -> None:
-    explained = (ROOT / "docs" / "differences.md").read_text()
+    explained = (ROOT / "docs/reference/all-differences.md").read_text()
     for name in {"authorization-as-in-kafka-4", *(each.name for each in KNOWN_DIFFERENCES)}:
         assert f"\n| {name} |" in explained
 

@@ -1,6 +1,7 @@
 """Conversion of legacy message sets in Produce v0 to v2 and Fetch v0 to v3.
 
-The error codes and their precedence are those of Apache Kafka 3.9.2, except where docs/differences.md says otherwise.
+The error codes and their precedence are those of Apache Kafka 3.9.2, except where
+docs/reference/all-differences.md says otherwise.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
 """Turn the two outcomes of a request into findings, and match them against the known differences.
 
 known.toml lists the differences that are intended or not fixed yet. An entry matches by fnmatch patterns, given as a list or
-separated by `|`. It names an entry of docs/differences.md or gives a reason. A run reports the entries that it did not use,
-so that they can be removed.
+separated by `|`. It names an entry of docs/reference/all-differences.md or gives a reason. A run reports the entries
+that it did not use, so that they can be removed.
 """
 
 from __future__ import annotations

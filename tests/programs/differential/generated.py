@@ -101,7 +101,7 @@ MOSTLY_EMPTY = {  # Clients rarely set these, and let the broker choose.
     "CreatePartitions.assignments",
     "DescribeTopicPartitions.cursor",
 }
-NEVER_EMPTY = {"AlterShareGroupOffsets.partitions"}  # differences.md: share-offsets-unknown-partition
+NEVER_EMPTY = {"AlterShareGroupOffsets.partitions"}  # all-differences.md: share-offsets-unknown-partition
 
 
 class RequestGenerator:

@@ -26,7 +26,7 @@ def to_plain(data: bytes) -> Any:
     """Return each batch's header fields and records. Older formats and corrupt data are returned as bytes.
 
     A truncated last batch is omitted, because Kafka truncates at the byte limit and consumers ignore the rest. So is the
-    padding that Kafka 3.9 appends to message sets (differences.md: down-conversion-limit).
+    padding that Kafka 3.9 appends to message sets (all-differences.md: down-conversion-limit).
     """
     try:
         return [_batch(data, at, header) for at, header in iterate_batches(data)]

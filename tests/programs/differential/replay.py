@@ -302,7 +302,9 @@ def call(
         and has_error(outcome, retriable)
         and not has_error(other, retriable)
     ):
-        time.sleep(side.settle_s)  # Retry as a client would (differences.md: auto-creation-returns-leader).
+        time.sleep(
+            side.settle_s
+        )  # Retry as a client would (all-differences.md: auto-creation-returns-leader).
         return call(side, number, request, other, retries - 1)
     if other is not None:
         if request.key in SLOW_APIS and has_error(outcome, {ErrorCode.NONE}):

@@ -77,7 +77,7 @@ class ClientIdentities:
 
     def fields(self, api: str) -> Fields:
         """Return the identity fields for a request, or {} if all its fields are random."""
-        if api == "AlterUserScramCredentials":  # differences.md: two-scram-mechanisms
+        if api == "AlterUserScramCredentials":  # all-differences.md: two-scram-mechanisms
             return {self._random.choice(("deletions", "upsertions")): []}
         make = self._generators.get(api)
         if make is None or (api not in ALWAYS_CONSISTENT and self._random.random() < 0.15):

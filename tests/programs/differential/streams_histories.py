@@ -82,7 +82,7 @@ class StreamsSide(Side):
         thread = self.threads[name]
         if thread.epoch == JOIN:
             if thread.fields["instance_id"] is not None:
-                # This avoids static-member-rejoin in differences.md.
+                # This avoids static-member-rejoin in all-differences.md.
                 thread.send_heartbeat(member_epoch=LEAVE_STATIC)
             return self._rejoin(thread)
         response = thread.send_heartbeat(**thread.owned() if is_full else {})
@@ -94,7 +94,8 @@ class StreamsSide(Side):
         thread = self.threads[name]
         before = thread.epoch
         response = thread.send_heartbeat(**thread.owned())
-        thread.epoch = before  # It keeps the tasks, which only pykbroker would repeat (differences.md: streams-task-resend).
+        # It keeps the tasks, which only pykbroker would repeat (all-differences.md: streams-task-resend).
+        thread.epoch = before
         return summarize(response)
 
     def leave(self, name: str, epoch: int) -> tuple[Any, ...]:

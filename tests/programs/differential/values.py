@@ -407,7 +407,9 @@ VALUES: dict[str, ValueGenerator] = {
     "AlterShareGroupOffsets.group_id": _share_group,
     "DescribeShareGroupOffsetsRequestGroup.group_id": _share_group,
     "DeleteShareGroupOffsets.group_id": _share_group,
-    "AlterShareGroupOffsets.partition_index": _choice(0),  # differences.md: share-offsets-unknown-partition
+    "AlterShareGroupOffsets.partition_index": _choice(
+        0
+    ),  # all-differences.md: share-offsets-unknown-partition
     "CreateTopics.value": _setting_value,
     "resource_type": _resource_type,
     "resource_name": _resource_name,
@@ -438,14 +440,14 @@ VALUES: dict[str, ValueGenerator] = {
         (12, lambda: pool.known("log dir", "x")), (1, "/no/such/folder"), (0.5, "")
     ),
     # client metrics
-    # Never an ID from another round (differences.md: client-metrics-throttling).
+    # Never an ID from another round (all-differences.md: client-metrics-throttling).
     "client_instance_id": lambda pool: pool.one_of(
         bytes(16), bytes(16), pool.known("client instance", pool.random.randbytes(16))
     ),
     "compression_type": _choice(0, 0, 0, 1, 9),
     "PushTelemetry.metrics": _choice(b"", b"", b"x" * 1_048_577),
     "terminating": _choice(False, False, False, True),
-    # delegation tokens; differences.md: token-renewal, expired-tokens
+    # delegation tokens; all-differences.md: token-renewal, expired-tokens
     "hmac": lambda pool: pool.pick((8, lambda: pool.known("token hmac", b"x")), (1, b"x"), (0.5, b"")),
     "max_lifetime_ms": _choice(-1, -1, HOUR_MS, 3 * HOUR_MS, 100 * HOUR_MS, 0, -2),
     "renew_period_ms": _choice(-1, -1, HOUR_MS, 20 * HOUR_MS, -2),
@@ -457,7 +459,7 @@ VALUES: dict[str, ValueGenerator] = {
     "DescribeUserScramCredentials.name": _user,
     "AlterUserScramCredentials.mechanism": _choice(1, 1, 1, 1, 2, 2, 2, 0),
     "iterations": _choice(4096, 4096, 8192, 8192, 4095, 16_385),
-    # The salted password has the mechanism's length (differences.md: scram-credential-validation).
+    # The salted password has the mechanism's length (all-differences.md: scram-credential-validation).
     "salt": _choice(b"salt", b"pepper"),
     "salted_password": lambda pool: b"p" * (64 if pool.drawn["mechanism"] == 2 else 32),
     "entity_type": _choice(*("user", "client-id") * 4, "ip", "ip", "x"),

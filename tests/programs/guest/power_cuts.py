@@ -35,10 +35,10 @@ def cut_power_under_load(installation: Installation, workload: Workload, number:
 
 
 def back_up_and_restore(installation: Installation) -> None:
-    installation.follow("backup.md", "Create the backup directory")
-    installation.follow("backup.md", "Back up one broker")
+    installation.follow("copy-a-node.md", "Create the backup directory")
+    installation.follow("copy-a-node.md", "Back up one broker")
     installation.shell("pykbroker topic delete orders --yes --bootstrap-server a:9092")
-    installation.follow("backup.md", "Restore one broker")
+    installation.follow("copy-a-node.md", "Restore one broker")
     foreign = installation.shell("find /var/lib/pykbroker /backup ! -user pykbroker")
     assert not foreign, f"the service user does not own {foreign}"
 

@@ -1,4 +1,4 @@
-"""The releases that docs/compatibility.md lists, and checkouts of earlier commits."""
+"""The releases that docs/development/stored-formats.md lists, and checkouts of earlier commits."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ import pytest
 from tests.support.processes.doc_examples import DOCS, check_output
 
 RELEASE_ROW = re.compile(r"^\| (\d+\.\d+\.\d+) \| ([0-9a-f]{8}) \|$", re.MULTILINE)
-RELEASES = dict(RELEASE_ROW.findall((DOCS / "compatibility.md").read_text()))
+RELEASES = dict(RELEASE_ROW.findall((DOCS / "development/stored-formats.md").read_text()))
 *EARLIER_RELEASES, LAST_RELEASE = RELEASES
 
 

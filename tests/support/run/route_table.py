@@ -1,4 +1,4 @@
-"""Read the table of requests in docs/testing/forwarding.md, and send them."""
+"""Read the table of requests in docs/reference/forwarded-requests.md, and send them."""
 
 import re
 from collections.abc import Iterator
@@ -25,7 +25,7 @@ class Route(NamedTuple):
 
 
 def documented_routes() -> Iterator[Route]:
-    page = (ROOT / "docs/testing/forwarding.md").read_text(encoding="utf-8")
+    page = (ROOT / "docs/reference/forwarded-requests.md").read_text(encoding="utf-8")
     for requests, handling in re.findall(r"(?m)^\| (`[A-Z]+ /.*?) \| (.*?) \|", page):
         for method, before, choices, after in re.findall(
             r"`([A-Z]+) ([^`{]*)(?:\{(.*?)\})?([^`]*)`", requests

@@ -54,7 +54,7 @@ TRANSITIONS: dict[ClassicGroupState, frozenset[ClassicGroupState]] = {
 
 
 def diagram() -> str:
-    """Return the transitions as the Mermaid state diagram in docs/guarantees/groups.md."""
+    """Return the transitions as the Mermaid state diagram in docs/development/coordinator-states.md."""
     lines = ["stateDiagram-v2", f"    [*] --> {ClassicGroupState.EMPTY.value}"]
     for state in ClassicGroupState:
         lines.extend(

@@ -54,7 +54,7 @@ def test_every_release_is_recorded_in_each_of_its_modes() -> None:
 
 
 def test_marked_differences_are_those_that_an_emulation_removes() -> None:
-    page = (ROOT / "docs" / "differences.md").read_text(encoding="utf-8")
+    page = (ROOT / "docs/reference/all-differences.md").read_text(encoding="utf-8")
     marked = set(re.findall(r"^\| ([a-z0-9-]+) \|.*†", page, re.M))
     bracketed = re.findall(r"\[([a-z]+-[a-z0-9, -]+)\]", inspect.getsource(Behavior))
     assert marked == {name for names in bracketed for name in names.split(", ")}

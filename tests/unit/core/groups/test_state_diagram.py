@@ -1,13 +1,14 @@
-"""Checks that the state diagram in docs/guarantees/groups.md matches the transition table."""
+"""Checks that the state diagram in docs/development/coordinator-states.md matches the transition table."""
 
 from __future__ import annotations
 
 from pykbroker.core.groups.classic.states import diagram
 from tests.support.paths import ROOT
 
-DOCS = ROOT / "docs" / "guarantees/groups.md"
+DOCS = ROOT / "docs" / "development/coordinator-states.md"
 
 
 def test_documented_diagram_matches_the_transition_table() -> None:
-    drawn = DOCS.read_text().split("```mermaid\n")[1].split("\n```")[0]
-    assert drawn == diagram(), f"put this into docs/guarantees/groups.md:\n{diagram()}"
+    section = DOCS.read_text().split("## States of a classic group\n")[1]
+    drawn = section.split("```mermaid\n")[1].split("\n```")[0]
+    assert drawn == diagram(), f"put this into docs/development/coordinator-states.md:\n{diagram()}"

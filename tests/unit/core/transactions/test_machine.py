@@ -28,7 +28,7 @@ from tests.support.seeds import seeded_random
 from wire.errors import ErrorCode, WireError
 from wire.records.record import Record, build_batch
 
-DOCS = ROOT / "docs" / "guarantees/transactions.md"
+DOCS = ROOT / "docs" / "development/coordinator-states.md"
 OK = ErrorCode.NONE
 both_protocol_versions = pytest.mark.parametrize("v2", [False, True])
 
@@ -310,8 +310,9 @@ def test_markers_match_the_acknowledged_outcome_in_random_histories(v2: bool) ->
 
 
 def test_documented_diagram_matches_the_transition_table() -> None:
-    drawn = DOCS.read_text().split("```mermaid\n")[1].split("\n```")[0]
-    assert drawn == diagram(), f"put this into docs/guarantees/transactions.md:\n{diagram()}"
+    section = DOCS.read_text().split("## States of a transaction\n")[1]
+    drawn = section.split("```mermaid\n")[1].split("\n```")[0]
+    assert drawn == diagram(), f"put this into docs/development/coordinator-states.md:\n{diagram()}"
 
 
 @both_protocol_versions

@@ -1,4 +1,4 @@
-"""An interpreter for the subset of the shell language that docs/testing/container-scripts.md describes.
+"""An interpreter for the subset of the shell language that docs/reference/script-language.md describes.
 
 It executes nothing. A script sees only the files and the programs of a `System`, and whatever is outside the subset
 raises `Unsupported` instead of being guessed.
