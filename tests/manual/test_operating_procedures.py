@@ -106,11 +106,11 @@ def test_stopped_cluster_is_upgraded_and_its_log_zk_is_moved(tmp_path: Path) -> 
     with closing(Installations(tmp_path, WITH_LOG_ZK)) as machines:
         start_cluster(machines, cluster_settings() + "offsets.topic.num.partitions=4\n", probe="ready")
         assert (machines.home("c") / "lib/log.zk").is_dir()
-        machines.follow("upgrading.md", "Upgrade from 1.7.0 or earlier")
+        machines.follow("changelog", "Upgrade with all nodes stopped")
         assert machines.on_previous == set()
         produce(machines, "second")
 
-        machines.follow("older-versions.md", "Move the metadata directory")
+        machines.follow("changelog", "Move the metadata directory")
         assert (machines.home("a") / "lib/log/__cluster_metadata-0/zk").is_dir()
         assert not (machines.home("a") / "lib/log.zk").exists()
         produce(machines, "third")

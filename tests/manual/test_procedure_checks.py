@@ -26,7 +26,7 @@ FAILING = "".join(f"{name}() {{ return 1; }}\n" for name in ("pykbroker", "curl"
         "backup.md",
         "copy-a-node.md",
         "upgrading.md",
-        "older-versions.md",
+        "changelog",
     ],
 )
 def test_failed_command_does_not_print_the_expected_output(page: str, tmp_path: Path) -> None:
