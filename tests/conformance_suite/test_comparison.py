@@ -21,7 +21,6 @@ def report(*checks: dict[str, Any], collected: int | None = None) -> dict[str, A
     return {
         "broker": {"name": "b", "version": "1.2", "line": "4.x"},
         "date": "2001-02-03 04:05 UTC",
-        "duration_s": 90.0,
         "collected": len(checks) if collected is None else collected,
         "checks": list(checks),
     }
@@ -55,13 +54,13 @@ def page() -> str:
 
 def test_totals(page: str) -> None:
     assert (
-        "| good | 1.2 | 3.4 | 2001-02-03 04:05 UTC | 4.x | 4 | 0 | 0 | 0 | 0 | 0 | 0 | 0 | 100 % | 1.5 | 10, identical |"
+        "| good | 1.2 | 3.4 | 2001-02-03 | 4.x | 4 | 0 | 0 | 0 | 0 | 0 | 0 | 0 | 100 % | 10, identical |"
         in page
     )
     # 3 passed, 5 failed and 1 is a known failure. 1 was skipped for time, and the run never reached 6 of 20.
     assert (
-        "| mixed | 1.2 | unknown | 2001-02-03 04:05 UTC | 4.x "
-        "| 3 | 5 | 1 | 1 | 2 | 1 | 0 | 7 | 33.3 % | 1.5 | 3, 1 checks differ |" in page
+        "| mixed | 1.2 | unknown | 2001-02-03 | 4.x "
+        "| 3 | 5 | 1 | 1 | 2 | 1 | 0 | 7 | 33.3 % | 3, 1 checks differ |" in page
     )
 
 

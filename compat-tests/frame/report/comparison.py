@@ -43,7 +43,6 @@ These are the results of the [conformance suite](../../compat-tests/README.md) f
   defaults and with `--check-timeout`, and are restarted when they crash or hang.
 - A check is "not run" if another version of its case failed slowly, or if the run reached its time limit.
 - "Suite" is the version of pykbroker whose cases ran. The counts of different versions are not comparable.
-- "Minutes" depends on the machine and its load, and is no benchmark.
 - The manual lists the [confirmed data findings](../../compat-tests/README.md#confirmed-data-findings-in-other-brokers).
 - For repeated runs the table shows the last. "Identical" means that every check had the same outcome in all of them.
 """
@@ -90,7 +89,6 @@ class Run:
     name: str
     version: str
     date: str
-    duration_s: float
     line: str | None
     collected: int
     checks: tuple[Result, ...]
@@ -107,7 +105,6 @@ class Run:
             name,
             broker.get("version", ""),
             report["date"],
-            report.get("duration_s", 0.0),
             broker.get("line"),
             report.get("collected", len(checks)),
             checks,
@@ -167,7 +164,7 @@ def comparison(entries: Sequence[Entry], mutation_score: str | None) -> str:
 
 def _brokers_section(entries: Sequence[Entry]) -> Iterator[str]:
     facts = ["broker", "version", "suite", "date", "Kafka line"]
-    columns = _row([*facts, *map(label, COLUMNS), "pass rate", "minutes", "runs"])
+    columns = _row([*facts, *map(label, COLUMNS), "pass rate", "runs"])
     yield BROKERS
     yield _table([columns, *(entry.totals for entry in entries if entry.totals)])
     if absent := [entry.absent for entry in entries if entry.absent]:
@@ -221,8 +218,9 @@ def _table(rows: Sequence[str]) -> str:
 def _totals(run: Run) -> str:
     counts = run.counts()
     numbers = [counts[verdict] for verdict in COLUMNS]
-    facts = [run.name, run.version, run.suite_version, run.date, run.line or "none"]
-    return _row([*facts, *numbers, pass_rate(counts), f"{run.duration_s / 60:.1f}", _runs(run)])
+    day = run.date.partition(" ")[0]
+    facts = [run.name, run.version, run.suite_version, day, run.line or "none"]
+    return _row([*facts, *numbers, pass_rate(counts), _runs(run)])
 
 
 def _runs(run: Run) -> str:

@@ -25,6 +25,9 @@ pytestmark = pytest.mark.timeout(1200)
 
 PAGE = "kubernetes.md"
 (FUNCTIONS,) = blocks(section(PAGE, "Run on Kubernetes"), "sh")
+(CLIENT_FUNCTION,) = re.findall(
+    r"(?ms)^client\(\) \{.*?^\}\n", numbered_steps("production.md", "Install with systemd")[4]
+)
 
 
 def step(title, number):
@@ -60,7 +63,7 @@ class Installation:
 
     def shell(self, script):
         result = subprocess.run(
-            ["bash", "-o", "pipefail", "-c", FUNCTIONS + script],
+            ["bash", "-o", "pipefail", "-c", FUNCTIONS + CLIENT_FUNCTION + script],
             cwd=self._checkout,
             env=self._environ,
             stdin=subprocess.DEVNULL,
