@@ -54,7 +54,7 @@ def plan_topic_deletion(cluster: Cluster, params: Params) -> Change:
     first, end = offset_bounds(cluster, [topic])
     counts = [end[partition] - first[partition] for partition in first.keys() & end.keys()]
     preview = {
-        "records": sum(counts),
+        "offsets": sum(counts),
         "uncounted_partitions": len(topic.partitions) - len(counts),
         "warning": DELETION_WARNINGS.get(name),
     }

@@ -1,9 +1,14 @@
-"""A reader for offset ranges of partitions. It reports errors per range, so that one bad record hides no others."""
+"""A reader for offset ranges of partitions. It reports errors per range, so that one bad record hides no others.
+
+Only a `read_uncommitted` Fetch returns the records after the last stable offset, and only a `read_committed` one lists the
+aborted transactions. So a partition is fetched a second time if the first response has transactions that have ended.
+"""
 
 from __future__ import annotations
 
 from collections import defaultdict, deque
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 
 from pykbroker.tools.client.cluster import Cluster
@@ -12,8 +17,8 @@ from pykbroker.tools.client.record_reader import fetch
 from wire.errors import ErrorCode, FrameError, WireError
 from wire.messages.fetch import PartitionData
 from wire.records.compression import TooLarge
-from wire.records.record import Record
-from wire.records.visible import next_fetch_offset, visible_batches
+from wire.records.record import Record, read_records
+from wire.records.visible import legacy_batches, next_fetch_offset, stored_batches_in
 
 FETCH_WAIT_MS = 500
 MAX_CHUNK_BYTES = 8 * 1024 * 1024
@@ -22,6 +27,18 @@ OBJECT_BYTES = 200  # about the memory that a record or a header takes in additi
 
 class AppendTimeRecord(Record):
     """A record whose timestamp type is LogAppendTime."""
+
+    __slots__ = ()
+
+
+class AbortedRecord(Record):
+    """A record of an aborted transaction."""
+
+    __slots__ = ()
+
+
+class PendingRecord(Record):
+    """A transactional record at or after the last stable offset, for which the broker reports no outcome yet."""
 
     __slots__ = ()
 
@@ -98,39 +115,97 @@ class ChunkReader:
         for number in numbers:
             by_leader[self.leaders[number]][number] = chunks[number].position
         for leader, positions in by_leader.items():
-            for row in self._fetch(leader, positions, chunks):
+            for row in self._fetch_with_outcomes(leader, positions, chunks):
                 if row.error_code == ErrorCode.TOPIC_AUTHORIZATION_FAILED:
                     raise broker_error(row.error_code, None, f"records of {self.topic}", "READ")
-                add_response(chunks[row.partition_index], row, is_forward, self.max_kept_bytes)
+                chunk = chunks[row.partition_index]
+                add_response(chunk, row, is_forward, self.max_kept_bytes, self.committed_only)
                 self.bytes_read += len(row.records or b"")
 
-    def _fetch(
+    def _fetch_with_outcomes(
         self, leader: int, positions: Mapping[int, int], chunks: Mapping[int, RecordChunk]
+    ) -> Sequence[PartitionData]:
+        """Fetch from one leader, so that each partition lists the aborted transactions among its records."""
+        rows = self._fetch(leader, positions, chunks, self.committed_only)
+        if self.committed_only:
+            return rows
+        again = {
+            row.partition_index: positions[row.partition_index] for row in rows if has_ended_transaction(row)
+        }
+        if not again:
+            return rows
+        others = [row for row in rows if row.partition_index not in again]
+        return [*others, *self._fetch(leader, again, chunks, committed_only=True)]
+
+    def _fetch(
+        self,
+        leader: int,
+        positions: Mapping[int, int],
+        chunks: Mapping[int, RecordChunk],
+        committed_only: bool,
     ) -> Sequence[PartitionData]:
         """Fetch from one leader. If the response exceeds the size limit, fetch each partition separately."""
         try:
-            return fetch(self.cluster, self.topic, leader, positions, FETCH_WAIT_MS, self.committed_only)
+            return fetch(self.cluster, self.topic, leader, positions, FETCH_WAIT_MS, committed_only)
         except CommandError as error:
             if not isinstance(error.__cause__, FrameError):
                 raise
         if len(positions) > 1:
-            separate = [self._fetch(leader, {number: at}, chunks) for number, at in positions.items()]
+            separate = [
+                self._fetch(leader, {number: at}, chunks, committed_only) for number, at in positions.items()
+            ]
             return [row for rows in separate for row in rows]
         for number in positions:
             chunks[number].error = "too large to be shown here"
         return ()
 
 
-def add_response(chunk: RecordChunk, row: PartitionData, is_forward: bool, max_kept_bytes: int) -> None:
+def has_ended_transaction(row: PartitionData) -> bool:
+    # `add_response` reports a corrupt batch.
+    with suppress(WireError):
+        for _, _, header, _ in stored_batches_in(bytes(row.records or b""), ()):
+            if header is not None and header.is_transactional:
+                return header.base_offset < row.last_stable_offset
+    return False
+
+
+def batches_in(row: PartitionData, committed_only: bool) -> Iterator[Sequence[Record]]:
+    """Yield the records of each batch, as the subclass of `Record` that applies. Markers are left out."""
+    data = bytes(row.records or b"")
+    aborted = [(each.producer_id, each.first_offset) for each in row.aborted_transactions or ()]
+    for position, size, header, is_visible in stored_batches_in(data, aborted):
+        if header is None:
+            for batch in legacy_batches(data[position : position + size]):
+                yield (
+                    [AppendTimeRecord(*each) for each in batch.records]
+                    if batch.is_append_time
+                    else batch.records
+                )
+            continue
+        if header.is_control or (committed_only and not is_visible):
+            continue
+
+        records = read_records(data, header, position)
+        if not is_visible:
+            yield [AbortedRecord(*each) for each in records]
+        elif header.is_transactional and 0 <= row.last_stable_offset <= header.base_offset:
+            yield [PendingRecord(*each) for each in records]
+        elif header.is_log_append_time:
+            yield [AppendTimeRecord(*each) for each in records]
+        else:
+            yield records
+
+
+def add_response(
+    chunk: RecordChunk, row: PartitionData, is_forward: bool, max_kept_bytes: int, committed_only: bool
+) -> None:
     """Add one partition of a fetch response to its chunk."""
     if row.error_code:
         chunk.error, chunk.is_unavailable = error_of(row.error_code).meaning, True
         return
-    data = bytes(row.records or b"")
-    chunk.size += len(data)
-    aborted = [(each.producer_id, each.first_offset) for each in row.aborted_transactions or ()]
+    chunk.size += len(row.records or b"")
     try:
-        add_records(chunk, data, is_forward, max_kept_bytes, aborted)
+        add_records(chunk, row, is_forward, max_kept_bytes, committed_only)
     except TooLarge as error:
         chunk.error = f"too large to show: {error}"
     except WireError as error:
@@ -141,18 +216,18 @@ def add_response(chunk: RecordChunk, row: PartitionData, is_forward: bool, max_k
 
 def add_records(
     chunk: RecordChunk,
-    data: bytes,
+    row: PartitionData,
     is_forward: bool,
     max_kept_bytes: int,
-    aborted: Sequence[tuple[int, int]] = (),
+    committed_only: bool = False,
 ) -> None:
-    """Add the records of fetched batches, and decompress no more of them than needed. `aborted` is as for `visible_batches`.
+    """Add the records of fetched batches, and decompress no more of them than needed.
 
     Raises:
         WireError: A batch is malformed.
     """
-    for batch in visible_batches(data, aborted):
-        for record in batch.records:
+    for records in batches_in(row, committed_only):
+        for record in records:
             if record.offset >= chunk.end:
                 chunk.position = chunk.end
                 return
@@ -160,7 +235,7 @@ def add_records(
                 if is_forward:
                     continue
                 chunk.start = record.offset  # A backward scan needs the rest of this batch next.
-            chunk.records.append(AppendTimeRecord(*record) if batch.is_append_time else record)
+            chunk.records.append(record)
             chunk.kept_bytes += memory_of(record)
             chunk.position = max(chunk.position, record.offset + 1)
             while chunk.kept_bytes > max_kept_bytes:
@@ -173,7 +248,7 @@ def add_records(
                 chunk.start = chunk.records[0].offset
         if chunk.position >= chunk.end:
             return
-    chunk.position = max(chunk.position, next_fetch_offset(data))
+    chunk.position = max(chunk.position, next_fetch_offset(bytes(row.records or b"")))
 
 
 def memory_of(record: Record) -> int:

@@ -17,6 +17,7 @@ from pykbroker.tools.client.partitioner import CRC32, partition_for_key
 from pykbroker.tools.client.record_writer import RecordWriter
 from pykbroker.tools.client.target_topic import TargetTopic
 from pykbroker.tools.client.topic_lookup import require_topics, select_partitions
+from pykbroker.tools.console.chunk_reader import AbortedRecord
 from pykbroker.tools.console.opened_record import read_record, record_document
 from pykbroker.tools.console.params import Params
 from pykbroker.tools.console.pending_changes import Change
@@ -59,11 +60,14 @@ def plan_record(cluster: Cluster, params: Params) -> Change:
         record = Record(0, SystemClock().now_ms(), key, value, headers)
         RecordWriter(cluster, name).write_records(partition, [record])
 
+    warnings = [*schema_warnings(built, original)]
+    if isinstance(original.record, AbortedRecord):
+        warnings.append("The transaction of the original was aborted. Every consumer will read this copy.")
     preview = record_document(built) | {
         "topic": name,
         "partition": partition,
         "partition_reason": reason,
-        "warnings": [*schema_warnings(built, original)],
+        "warnings": warnings,
     }
     header_bytes = sum(len(header) + len(data or b"") for header, data in headers)
     return Change(preview, apply, [topic], record_bytes=len(key or b"") + len(value or b"") + header_bytes)

@@ -1,4 +1,10 @@
-"""API handlers that list and search records."""
+"""API handlers that list and search records.
+
+Producers set the timestamps, so these need not grow with the offsets. A broker finds only the first record after a time,
+and records before that time can follow it anywhere in the log. Reading back from the end of a large log would take too long
+for the first page. So a query up to a time has two passes: the first reads back from LOOKAHEAD_OFFSETS after that record,
+and the second reads the rest of the log, its *tail*.
+"""
 
 from __future__ import annotations
 
@@ -22,10 +28,10 @@ from pykbroker.tools.client.topic_lookup import (
     require_topics,
 )
 from pykbroker.tools.console import topic_scan
-from pykbroker.tools.console.chunk_reader import ChunkReader
+from pykbroker.tools.console.chunk_reader import AbortedRecord, ChunkReader, PendingRecord
 from pykbroker.tools.console.json_bytes import bytes_to_json
 from pykbroker.tools.console.params import Params
-from pykbroker.tools.console.scan_cursor import Cursor
+from pykbroker.tools.console.scan_cursor import TAIL_PREFIX, Cursor
 from pykbroker.tools.console.text_search import Match, TextSearch
 from pykbroker.tools.console.topic_scan import PartitionScan, Row, TopicScan
 from pykbroker.tools.decoding.decoded_record import KEY_VIEWS, DecodedRecord, key_views
@@ -38,6 +44,8 @@ if TYPE_CHECKING:
 MAX_ROWS = 200
 DEFAULT_ROWS = 50
 MAX_TIME_MS = 2**62
+LOOKAHEAD_OFFSETS = 200
+TRANSACTION_STATES = {AbortedRecord: "aborted", PendingRecord: "pending"}
 TRANSACTION_WAIT_MS = 800  # A stream processor always has a transaction open, but ends each one soon.
 MAX_BUFFERED_BYTES = 64 * 1024 * 1024  # per scan, after decompression
 PREVIEW_KEY_BYTES, PREVIEW_VALUE_BYTES, PREVIEW_HEADERS = 100, 300, 5  # Limits of a row in the list.
@@ -64,7 +72,7 @@ class RecordQuery:
     """One page of the records of `topic` that match the parameters, in the `order` "newest" or "oldest".
 
     `search` is a `TextSearch`, and `field` with `equals` a `FieldFilter`. `keys` is one of KEY_VIEWS, and `partition`
-    selects one partition. The page starts at `offset`, at `time_ms`, or at the `cursor` of the previous response.
+    selects one partition. The query starts at `offset` or at `time_ms`, and continues at the `cursor` of the previous page.
     """
 
     def __init__(self, cluster: Cluster, params: Params, committed_only: bool = False) -> None:
@@ -78,11 +86,20 @@ class RecordQuery:
         newest_first = params.one_of("order", "newest", "oldest") == "newest"
 
         leaders = {each.partition_index: each.leader_id for each in topic.partitions}
-        ranges = read_ranges(cluster, topic, params, newest_first)
+        target = start_target(params, newest_first)
+        ranges = read_ranges(cluster, topic, target, params.optional_number("partition"))
         is_one_partition = params.optional_number("partition") is not None
         self._offline = 0 if is_one_partition else len(leaders) - len(ranges)
 
-        cursor = Cursor.parse(params.text("cursor", ""), ranges)
+        cursor_text = params.text("cursor", "")
+        self._is_in_tail = cursor_text.startswith(TAIL_PREFIX)
+        self._timestamps = selected_timestamps(target, newest_first)
+        self._deferred_offsets = 0
+        if newest_first and self._timestamps is not None:
+            ranges = {number: range_of_pass(span, self._is_in_tail) for number, span in ranges.items()}
+            self._deferred_offsets = sum(span.end - span.target for span in ranges.values())
+
+        cursor = Cursor.parse(cursor_text.removeprefix(TAIL_PREFIX), ranges)
         started = [
             partition_scan(number, ranges[number], offset, newest_first)
             for number, offset in cursor.offsets.items()
@@ -112,6 +129,8 @@ class RecordQuery:
         """Yield the matching records until the scan reaches a limit. The caller must hold a `read_slot`."""
 
         def describe(partition: int, stored: Record) -> Any:
+            if self._timestamps is not None and stored.timestamp not in self._timestamps:
+                return None
             record = DecodedRecord(self._topic, partition, stored, self._schemas, self._key_view)
             document = None
             if self._filter is None or self._filter.accepts(record):
@@ -129,12 +148,8 @@ class RecordQuery:
     def progress(self) -> dict[str, Any]:
         """Return where the next page starts, and what this one has covered and left out."""
         scan = self._scan
-        cursor = Cursor(
-            offsets={part.number: part.cursor() for part in scan.partitions},
-            waiting=[part.number for part in scan.waiting],
-        )
         return {
-            "cursor": cursor.format() if scan.has_more else None,
+            "cursor": self._next_cursor(),
             "searched": scan.searched,
             "searched_to_ms": scan.searched_to_ms if scan.has_more else None,
             "undecoded": self._undecoded,
@@ -142,7 +157,18 @@ class RecordQuery:
             "waiting_partitions": len(scan.waiting),
             "unstable_partitions": self._unstable,
             "offline_partitions": self._offline,
+            "deferred_offsets": self._deferred_offsets,
         }
+
+    def _next_cursor(self) -> str | None:
+        scan = self._scan
+        if not scan.has_more:
+            return TAIL_PREFIX if self._deferred_offsets else None
+        cursor = Cursor(
+            offsets={part.number: part.cursor() for part in scan.partitions},
+            waiting=[part.number for part in scan.waiting],
+        )
+        return (TAIL_PREFIX if self._is_in_tail else "") + cursor.format()
 
 
 def list_records(cluster: Cluster, params: Params) -> Any:
@@ -155,12 +181,10 @@ def list_records(cluster: Cluster, params: Params) -> Any:
 
 
 def read_ranges(
-    cluster: Cluster, topic: MetadataResponseTopic, params: Params, newest_first: bool
+    cluster: Cluster, topic: MetadataResponseTopic, target: Target, only: int | None
 ) -> dict[int, OffsetRange]:
     """Return the offsets of the selected partitions whose leader responds, and where the query starts in each."""
-    target = start_target(params, newest_first)
     ranges = {number: span for (_, number), span in resolve_target(cluster, [topic], target, None).items()}
-    only = params.optional_number("partition")
     if only is None:
         return ranges
     if only not in ranges:
@@ -178,6 +202,21 @@ def start_target(params: Params, newest_first: bool) -> Target:
         second_ms = time - time % 1000
         return Target(time=second_ms + 1000 if newest_first else second_ms)
     return Target(time=LATEST if newest_first else EARLIEST)
+
+
+def selected_timestamps(start: Target, newest_first: bool) -> range | None:
+    """Return the timestamps that a query with this start selects, or None if it does not start at a time."""
+    if start.time is None or start.time in (EARLIEST, LATEST):
+        return None
+    return range(-(2**63), start.time) if newest_first else range(start.time, 2**63)
+
+
+def range_of_pass(span: OffsetRange, is_tail: bool) -> OffsetRange:
+    """Return the offsets for one pass of a query up to a time. The pass reads back from `target` to `first`."""
+    tail_start = min(span.target + LOOKAHEAD_OFFSETS, span.end)
+    if is_tail:
+        return span._replace(first=tail_start, target=span.end)
+    return span._replace(target=tail_start)
 
 
 def partition_scan(number: int, span: OffsetRange, start: int, newest_first: bool) -> PartitionScan:
@@ -216,12 +255,13 @@ def part_to_json(
 
 
 def record_position(record: DecodedRecord) -> dict[str, Any]:
-    """Return the fields that identify a record of a topic."""
+    """Return the fields that identify a record of a topic, and the state of its transaction unless that is committed."""
     return {
         "partition": record.partition,
         "offset": record.record.offset,
         "timestamp": record.record.timestamp,
         "digest": record.digest(),
+        "transaction": TRANSACTION_STATES.get(type(record.record)),
     }
 
 

@@ -4,6 +4,8 @@
 
 The partitions of the current round come first, each with its offset. After the slash is a bit mask, in hex, of the
 partitions that wait for a later round: 1, 3 and 4. A list of thousands would not fit in a URL. All others have been read.
+
+The prefix `tail:` marks the second pass of a query up to a time, which records.py describes.
 """
 
 from __future__ import annotations
@@ -15,6 +17,7 @@ from typing import NamedTuple
 from pykbroker.base.web.web_server import HttpError
 
 SYNTAX = re.compile(r"((?:\d{1,10}:\d{1,19}(?:,|(?=/)))*)/([0-9a-f]+)", re.ASCII)
+TAIL_PREFIX = "tail:"
 POSITION = re.compile(r"(\d+):(\d+)")
 
 

@@ -81,9 +81,9 @@ def topic_totals(
     end: dict[TopicPartition, int],
     size: dict[TopicPartition, int],
 ) -> dict[str, int | None]:
-    """Sum the records and bytes of the partitions. A sum is None if a part of it is unknown.
+    """Sum the offsets and bytes of the partitions. A sum is None if a part of it is unknown.
 
-    The record count includes offsets that compaction has removed.
+    Counting the records would take reading the log, because transaction markers and compacted records have offsets too.
     """
     partitions = partitions_by_key([topic])
     counts = [
@@ -93,7 +93,7 @@ def topic_totals(
     ]
     bytes_each = [size[partition] for partition in partitions if partition in size]
     return {
-        "records": sum(counts) if len(counts) == len(partitions) else None,
+        "offsets": sum(counts) if len(counts) == len(partitions) else None,
         "bytes": sum(bytes_each) if len(bytes_each) == len(partitions) else None,
     }
 

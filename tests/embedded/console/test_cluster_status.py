@@ -143,7 +143,7 @@ def test_hung_broker_is_reported_and_hides_nothing_of_the_others(cluster):
                 "topic?name=orders",
                 lambda shown: [row["end"] == 1 for row in shown["partitions"]] == is_elsewhere,
             )
-            assert (topic["records"], topic["bytes"]) == (None, None)
+            assert (topic["offsets"], topic["bytes"]) == (None, None)
             eventually_get(
                 site,
                 "records?topic=orders",

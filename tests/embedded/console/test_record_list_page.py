@@ -6,6 +6,7 @@ import shlex
 import threading
 
 import pytest
+from confluent_kafka import Producer
 
 from pykbroker.tools.client.errors import BrokerUnavailable
 from pykbroker.tools.console import records, topic_scan
@@ -111,6 +112,60 @@ def test_refresh_keeps_the_loaded_pages(page, broker, monkeypatch):
     broker.produce("t", "f")
     click(page, "Refresh")
     wait_for_texts(page, ".record .value", *"fedc")
+
+
+@pytest.mark.parametrize("is_automatic", [True, False])
+def test_refresh_in_progress_keeps_a_click_for_older_records(page, broker, monkeypatch, is_automatic):
+    monkeypatch.setattr(records, "DEFAULT_ROWS", 2)
+    broker.produce("t", *"abcde")
+    show(page)
+    # The refresh has its records, and waits for the topic until the test calls `resume`.
+    hold_refresh = """import('./records.js').then(({ records }) => {
+        const [send, load] = [fetch, records.load];
+        window.fetch = async (url, options) => {
+            const response = await send(url, options);
+            if (url.startsWith('api/records?')) window.hasRecords = true;
+            if (url.startsWith('api/topic?')) await new Promise((resolve) => (window.resume = resolve));
+            return response;
+        };
+        records.load = (...values) => load(...values).finally(() => (window.hasLoaded = true));
+    })"""
+    page.run(
+        hold_refresh
+        if is_automatic
+        else f"{hold_refresh}.then(() => import('./shell.js')).then((shell) => void shell.refresh())"
+    )
+    page.wait("window.hasRecords && window.resume")
+    click(page, "Show older records")
+    wait_for_texts(page, ".record .value", *"edcb")
+    page.run("resume()")
+    page.wait("window.hasLoaded")
+    assert page.run(ROW_COUNT) == 4
+
+
+def test_transactions_are_marked_and_their_markers_are_not_counted_as_records(page, broker):
+    broker.produce("t", "plain")
+    with Producer({"bootstrap.servers": broker.bootstrap_servers, "transactional.id": "marked"}) as producer:
+        producer.init_transactions()
+        for value, end in ("a", producer.abort_transaction), ("b", producer.commit_transaction), ("c", None):
+            producer.begin_transaction()
+            producer.produce("t", value)
+            producer.flush()
+            if end is not None:
+                end()
+        show(page)
+        wait_for_texts(page, ".record .value", "pendingc", "b", "aborteda", "plain")
+        wait_for_text(page, "p.quiet", "1 partition, 6 offsets")
+        producer.abort_transaction()
+
+    page.run("document.querySelectorAll('.open')[2].click()")
+    wait_for_text(page, ".details", "Its transaction was aborted")
+    click(page, "Resend")
+    click(page, "Continue")
+    wait_for_text(page, "dialog .warn", "The transaction of the original was aborted")
+    page.run("document.querySelector('dialog').close()")
+    click(page, "Delete")
+    page.wait("/all of its records. It has [67] offsets/.test(document.querySelector('dialog').textContent)")
 
 
 def test_offered_command_copies_the_matches_of_a_field_filter(page, broker, run_plain):

@@ -87,13 +87,13 @@ export function deleteTopic(name) {
     title: "Delete topic",
     route: "delete-topic",
     request: () => ({ name }),
-    summary: ({ records, uncounted_partitions: uncounted, warning }) => [
+    summary: ({ offsets, uncounted_partitions: uncounted, warning }) => [
       h(
         "p",
         null,
         "This permanently deletes ",
         strong(name),
-        ` with ${counted(records, "record")}`,
+        ` with all of its records. It has ${counted(offsets, "offset")}`,
         uncounted > 0 && `, and those of ${counted(uncounted, "partition")} that could not be counted`,
         ".",
       ),

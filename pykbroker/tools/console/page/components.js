@@ -7,9 +7,9 @@ import { currentRoute, routeUrl, setQuery } from "./router.js";
 const DEBOUNCE_MS = 250;
 let typed = null; // What the user has typed into a query field, until it is in the route.
 
-/** Create a table from columns, each [title, class], and row elements. */
+/** Create a table from columns, each [title, class, tooltip], and row elements. */
 export function table(columns, rows, attributes = {}) {
-  const headings = columns.map(([title, kind]) => h("th", { scope: "col", class: kind }, title));
+  const headings = columns.map(([text, kind, title]) => h("th", { scope: "col", class: kind, title }, text));
   const body = h("tbody", null, rows);
   return h(
     "div",

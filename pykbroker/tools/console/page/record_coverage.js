@@ -26,6 +26,10 @@ export const offlineWarning = ({ offline_partitions: offline }) =>
 export const waitingWarning = ({ waiting_partitions: waiting }) =>
   waiting > 0 && warning(`${counted(waiting, "more partition")} not read yet. Their records follow at the end of the list.`);
 
+export const deferredWarning = ({ deferred_offsets: deferred }) =>
+  deferred > 0 &&
+  warning(`${counted(deferred, "later offset")} not read yet. If any has an earlier timestamp, it follows at the end of the list.`);
+
 export function decodingWarning({ undecoded, undecoded_example: example }, consequence) {
   return (
     undecoded > 0 &&

@@ -6,7 +6,7 @@ import { copyCommand } from "./copy_command.js";
 import { h } from "./dom.js";
 import { bytes, count, counted, time } from "./format.js";
 import { resendRecord } from "./produce.js";
-import { addCoverage, decodingWarning, isSearch, offlineWarning, waitingWarning } from "./record_coverage.js";
+import { addCoverage, decodingWarning, deferredWarning, isSearch, offlineWarning, waitingWarning } from "./record_coverage.js";
 import { filters } from "./record_filters.js";
 import { KEY_VIEWS, recordParts } from "./record_parts.js";
 import { redraw, showNotice } from "./shell.js";
@@ -16,7 +16,11 @@ const CONTEXT_LENGTH = 10; // These characters on each side of a match stay visi
 const TIME_LENGTH = "12:00:00.000".length; // A longer timestamp includes the date.
 const opened = new Map(); // By `keyOf`: the state for `recordParts`, or one with an error.
 const FILTER_ERRORS = ["wrong", "missing"]; // The topic exists, so the filters are at fault.
-let extension = { hash: null, pages: 1 }; // How many pages the user has loaded, and for which route.
+let extension = { hash: null, pages: 1 }; // How many pages the user has asked for, and for which route.
+const TRANSACTION_NOTES = {
+  aborted: "Its transaction was aborted, so read_committed consumers skip this record.",
+  pending: "Its transaction or an earlier one is still open, so read_committed consumers cannot read this record yet.",
+};
 const keyOf = (topic, row) => `${topic}:${row.partition}:${row.offset}:${row.digest}`;
 
 export const records = {
@@ -27,12 +31,14 @@ export const records = {
   isPaused: (data, { values }) =>
     !data.filterError &&
     ![...opened.values()].some((state) => state.error) &&
-    (data.isLoading || extension.pages > 1 || opened.size > 0 || isSearch(values) || values.offset || values.time_ms),
+    (extension.pages > 1 || opened.size > 0 || isSearch(values) || values.offset || values.time_ms),
   async load({ path, values }, signal) {
     const query = { ...values, topic: path[1] };
     const { hash } = location;
     if (extension.hash !== hash) extension = { hash, pages: 1 };
-    const [topic, page] = await Promise.all([apiGet("topic", { name: path[1] }, signal), loadPages(query, signal)]);
+    let [topic, page] = await Promise.all([apiGet("topic", { name: path[1] }, signal), firstPage(query, signal)]);
+    // A refresh must not shorten the list. This is its last wait, so it includes a page that the user asks for meanwhile.
+    for (let loaded = 1; loaded < extension.pages && page.cursor; loaded++) page = await withNextPage(page, query, signal);
     const visible = new Set(page.rows.map((row) => keyOf(path[1], row)));
     for (const [key, state] of opened) {
       if (!visible.has(key)) opened.delete(key);
@@ -43,7 +49,7 @@ export const records = {
   draw(data, { path, values }, cluster) {
     const { topic, rows, query } = data;
     const sizes = [counted(topic.partition_count, "partition")];
-    if (topic.records !== null) sizes.push(counted(topic.records, "record"));
+    if (topic.offsets !== null) sizes.push(counted(topic.offsets, "offset"));
     if (topic.bytes !== null) sizes.push(bytes(topic.bytes));
     const isDated = rows.some((row) => time(row.timestamp).length > TIME_LENGTH);
     const top = [
@@ -59,6 +65,7 @@ export const records = {
         { role: "status" },
         offlineWarning(data),
         waitingWarning(data),
+        deferredWarning(data),
         isSearch(query) && decodingWarning(data, ", so matches may be missing"),
       ),
       rows.length
@@ -74,12 +81,9 @@ export const records = {
   },
 };
 
-/** Load as many pages as the user has asked for, so that a refresh does not shorten the list. */
-async function loadPages(query, signal) {
+async function firstPage(query, signal) {
   try {
-    let page = await apiGet("records", query, signal);
-    for (let loaded = 1; loaded < extension.pages && page.cursor; loaded++) page = await withNextPage(page, query, signal);
-    return page;
+    return await apiGet("records", query, signal);
   } catch (error) {
     if (!FILTER_ERRORS.includes(error.kind)) throw error;
     return { rows: [], filterError: error.message };
@@ -127,7 +131,7 @@ function recordRows(topic, row, keyView, cluster) {
       cell("number", row.partition),
       cell("number", row.offset),
       cell("key", matchIn("key") ?? row.key?.[view] ?? preview(row.key)),
-      cell("value", matchIn("value") ?? preview(row.value), otherMatches.map(excerpt)),
+      cell("value", transactionBadge(row), matchIn("value") ?? preview(row.value), otherMatches.map(excerpt)),
     ),
     state &&
       h(
@@ -137,6 +141,9 @@ function recordRows(topic, row, keyView, cluster) {
       ),
   ];
 }
+
+const transactionBadge = ({ transaction }) =>
+  transaction && h("small", { class: "transaction warn", title: TRANSACTION_NOTES[transaction] }, transaction);
 
 /** Render the start of a key or value. */
 function preview(data) {
@@ -198,6 +205,7 @@ function details(state, keyView, cluster) {
       `${time(record.timestamp, true)}, partition ${record.partition}, offset ${record.offset}`,
       cluster.may_write && h("button", { class: "resend", onclick: resend }, "Resend"),
     ),
+    record.transaction && h("p", { class: "warn" }, TRANSACTION_NOTES[record.transaction]),
     recordParts(state, redraw, keyView),
   ];
 }
@@ -220,16 +228,17 @@ function emptyState({ cursor, query, offline_partitions: offline }) {
 function pager(page) {
   const { cursor, query, searched, searched_to_ms: reached } = page;
   const direction = query.order === "oldest" ? "newer" : "older";
-  const title = `${isSearch(query) ? "Search" : "Show"} ${page.waiting_partitions ? "more" : direction} records`;
+  const title = `${isSearch(query) ? "Search" : "Show"} ${page.waiting_partitions || page.deferred_offsets ? "more" : direction} records`;
   const loadMore = async ({ target: button }) => {
     if (page.isLoading) return;
     const firstNew = page.rows.length;
     page.isLoading = true;
+    extension.pages++;
     redraw();
     try {
       Object.assign(page, await withNextPage(page, query));
-      if (extension.hash === page.hash) extension.pages++;
     } catch (error) {
+      if (extension.hash === page.hash) extension.pages--;
       showNotice(error.message);
     }
     page.isLoading = false;

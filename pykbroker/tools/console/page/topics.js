@@ -24,6 +24,7 @@ import { routeUrl, setQuery } from "./router.js";
 
 const TOPICS_PER_PAGE = 100;
 const PARTITIONS_PER_PAGE = 200;
+const OFFSETS_HELP = "The number of records, plus transaction markers and the records that compaction has removed";
 
 export const topics = {
   title: () => "Topics",
@@ -54,7 +55,7 @@ const TOPIC_COLUMNS = [
   ["Name"],
   ["Partitions", "number"],
   ["Replicas", "number wide"],
-  ["Records", "number"],
+  ["Offsets", "number", OFFSETS_HELP],
   ["Size", "number wide"],
   ["Replication", "wide fit"],
 ];
@@ -71,7 +72,7 @@ const topicRow = (row) =>
     ),
     cell("number", count(row.partitions)),
     cell("number wide", count(row.replicas)),
-    cell("number", count(row.records)),
+    cell("number", count(row.offsets)),
     cell("number wide", bytes(row.bytes)),
     cell("wide fit", healthBadge(row)),
   );
@@ -138,7 +139,7 @@ export const partitions = {
   draw: (topic, { path }, cluster) => [
     propertyList(
       property("Partitions", count(topic.partition_count)),
-      property("Records", count(topic.records)),
+      property("Offsets", count(topic.offsets)),
       property("Size", bytes(topic.bytes)),
       property("Replication", healthBadge(topic)),
       topic.id && property("ID", h("code", null, topic.id)),
@@ -157,7 +158,7 @@ const PARTITION_COLUMNS = [
   ["Replicas"],
   ["Start offset", "number wide"],
   ["End offset", "number"],
-  ["Records", "number wide"],
+  ["Offsets", "number wide", OFFSETS_HELP],
   ["Size", "number wide"],
 ];
 

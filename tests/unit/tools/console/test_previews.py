@@ -210,7 +210,7 @@ def test_deleting_the_offsets_topic_names_the_consequence(console, broker):
     _, preview = call_api(console, "/api/delete-topic", {"name": "__consumer_offsets"})
     assert preview["warning"] == "All consumer groups lose their committed offsets."
     _, preview = call_api(console, "/api/delete-topic", {"name": "t"})
-    assert (preview["records"], preview["warning"]) == (2, None)
+    assert (preview["offsets"], preview["warning"]) == (2, None)
 
 
 def test_reset_commits_the_previewed_offsets(console, broker):

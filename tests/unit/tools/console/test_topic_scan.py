@@ -14,6 +14,7 @@ from pykbroker.tools.console import records, topic_scan
 from pykbroker.tools.console.chunk_reader import RecordChunk, add_records
 from pykbroker.tools.console.listener import ConsoleListener
 from tests.support.json_http import call_api
+from wire.messages.fetch import PartitionData
 from wire.records.batch import Codec
 from wire.records.record import Record, build_batch
 
@@ -92,10 +93,32 @@ def test_start_time_includes_its_whole_second(
     assert [row["offset"] for row in page["rows"]] == offsets
 
 
+@pytest.mark.parametrize("limit", [1, 200])
+@pytest.mark.parametrize(
+    ("order", "lookahead", "offsets"),
+    [("newest", 100, [6, 4, 2, 0]), ("newest", 2, [2, 0, 6, 4]), ("oldest", 2, [1, 3, 5])],
+)
+def test_time_selects_records_whose_timestamps_are_out_of_order(
+    console: ConsoleListener,
+    broker: Broker,
+    monkeypatch: pytest.MonkeyPatch,
+    order: str,
+    lookahead: int,
+    offsets: list[int],
+    limit: int,
+) -> None:
+    monkeypatch.setattr(records, "LOOKAHEAD_OFFSETS", lookahead)
+    for timestamp_ms in (1000, 9000, 2000, 9000, 3000, 9000, 4000):
+        broker.produce("t", "a", timestamp_ms=timestamp_ms)
+    pages = read_pages(console, topic="t", time_ms=5000, order=order, limit=limit)
+    assert [row["offset"] for page in pages for row in page["rows"]] == offsets
+    assert pages[0]["deferred_offsets"] == (4 if (order, lookahead) == ("newest", 2) else 0)
+
+
 @pytest.mark.parametrize(("is_forward", "kept"), [(True, [0, 1, 2]), (False, [98, 99])])
 def test_chunk_keeps_few_records_of_a_highly_compressed_batch(is_forward: bool, kept: list[int]) -> None:
     batch = build_batch([Record(0, 0, None, bytes(10_000))] * 100, codec=Codec.GZIP)
     chunk = RecordChunk(0, 100, 0)
-    add_records(chunk, bytes(batch), is_forward, 25_000)
+    add_records(chunk, PartitionData(records=bytes(batch)), is_forward, 25_000)
     assert [record.offset for record in chunk.records] == kept
     assert (chunk.start, chunk.position) == (kept[0], kept[-1] + 1)
