@@ -13,6 +13,7 @@ from pykbroker.tools.console.chunk_reader import ChunkReader
 from pykbroker.tools.console.params import Params
 from pykbroker.tools.console.records import headers_to_json, part_to_json, read_slot, record_position
 from pykbroker.tools.decoding.decoded_record import DecodedRecord
+from pykbroker.tools.registry.names import parse_subject
 from pykbroker.tools.registry.values.serde import find_payload
 
 MAX_VALUE_BYTES = 256 * 1024  # for the key, the value and each header
@@ -71,7 +72,9 @@ def describe_schema(record: DecodedRecord, part: str) -> dict[str, Any]:
     # If the registry or the data is at fault, the part has the reason why it is not decoded.
     with suppress(ValueError):
         description["versions"] = schema_versions(record, part)[:MAX_SUBJECTS]
-        payload = find_payload(record.schemas, part, record.data(part) or b"", record.record.headers)
+        payload = find_payload(
+            record.schemas, part, record.data(part) or b"", record.record.headers, record.subject(part)
+        )
         description["message_type"] = payload.message_type
     return description
 
@@ -81,6 +84,11 @@ def schema_versions(record: DecodedRecord, part: str) -> list[tuple[str, int]]:
     schema_id = record.schema_id(part)
     if record.schemas is None or schema_id is None:
         return []
-    versions = record.schemas.versions_of(schema_id)
-    own = [(subject, version) for subject, version in versions if subject == f"{record.topic}-{part}"]
+    versions = record.schemas.versions_of(schema_id, record.subject(part))
+    own = [(subject, version) for subject, version in versions if is_own_subject(record, part, subject)]
     return own or versions
+
+
+def is_own_subject(record: DecodedRecord, part: str, subject: str) -> bool:
+    """Return whether a subject is that of the record's topic, in any context."""
+    return parse_subject(subject).subject == record.subject(part)

@@ -11,11 +11,12 @@ from typing import Any
 from pykbroker.base.web.web_server import HttpError
 from pykbroker.tools.client.cluster import Cluster
 from pykbroker.tools.client.errors import CommandError
-from pykbroker.tools.console.opened_record import schema_versions
+from pykbroker.tools.console.opened_record import is_own_subject, schema_versions
 from pykbroker.tools.console.params import Params
 from pykbroker.tools.console.records import RecordQuery, read_slot
 from pykbroker.tools.console.schemas import registry_of
 from pykbroker.tools.decoding.decoded_record import DecodedRecord
+from pykbroker.tools.registry.names import context_of
 from pykbroker.tools.registry.values.client import RegistryClient
 from pykbroker.tools.registry.values.framing import HEADERS
 from pykbroker.tools.registry.values.serde import (
@@ -59,7 +60,8 @@ def build_part(
     topic = params.text("topic")
     subject = f"{topic}-{part}"
     message_type = params.text(f"{part}_message", "") or None
-    schema_id = original.schema_id(part) if message_type is None and payload_of(original, part) else None
+    payload = payload_of(original, part) if message_type is None else None
+    schema_id = None if payload is None else original.schema_id(part)
     # A deserializer prefers this header to a prefix, and would read garbage with another one than the data was written for.
     expected_headers = [] if schema_id is None else schema_headers(original.record.headers, part)
     if schema_headers(headers, part) != expected_headers:
@@ -67,10 +69,10 @@ def build_part(
         raise HttpError(400, f"the header {HEADERS[part]} selects the schema of the {part}, so {advice}")
 
     try:
-        if schema_id is not None:
+        if payload is not None and schema_id is not None:
             subjects = {subject, *(name for name, _ in schema_versions(original, part))}
-            rules = registry.rules_of(schema_id, subjects)
-            return reserialize(registry, part, original.data(part) or b"", headers, text, rules)
+            rules = registry.rules_of(registry.document_by_id(schema_id, original.subject(part)), subjects)
+            return reserialize(payload, part, original.data(part) or b"", text, rules)
         if message_type is None and len(message_names(registry.latest(subject).schema)) > 1:
             message_type = recent_message_type(cluster, registry, topic, part)
         return Serializer(partial(registry.latest, subject), part, message_type).serialize(text)
@@ -86,7 +88,9 @@ def payload_of(record: DecodedRecord, part: str) -> Payload | None:
     """Return None if the part names no known schema, or is not a valid Protobuf message of it."""
     if record.schemas is not None:
         with suppress(ValueError):
-            return find_payload(record.schemas, part, record.data(part) or b"", record.record.headers)
+            return find_payload(
+                record.schemas, part, record.data(part) or b"", record.record.headers, record.subject(part)
+            )
     return None
 
 
@@ -121,7 +125,7 @@ def schema_warnings(built: DecodedRecord, original: DecodedRecord) -> Iterator[s
 def part_warnings(
     registry: RegistryClient, built: DecodedRecord, original: DecodedRecord, part: str
 ) -> Iterator[str]:
-    subject = f"{built.topic}-{part}"
+    subject = built.subject(part)
     if built.schema_id(part) is None:
         if original.schema_id(part) is not None:
             yield f"The {part} has no schema, although the original has one. A deserializer will fail on it."
@@ -130,8 +134,19 @@ def part_warnings(
         return
 
     subjects = [name for name, _ in schema_versions(built, part)]
-    if subjects and subject not in subjects and registry.has_subject(subject):
+    is_foreign = bool(subjects) and not any(is_own_subject(built, part, name) for name in subjects)
+    if is_foreign and registry.has_subject(subject):
         yield f"The schema of the {part} belongs to {subjects[0]}, not to {subject}. Consumers may fail on it."
+    # In another topic, the same ID can select a schema of another context.
+    original_subjects = [name for name, _ in schema_versions(original, part)]
+    if original_subjects and built.schema_id(part) == original.schema_id(part):
+        contexts = {context_of(name) for name in subjects}
+        if contexts.isdisjoint(map(context_of, original_subjects)):
+            yield (
+                f"The schema of the {part} belongs to {original_subjects[0]}."
+                f" Consumers of {built.topic} look for its ID in another context."
+            )
+
     old = payload_of(original, part)
     if old is not None and built.data(part) != original.data(part) and old.has_unknown_fields():
         yield f"The original {part} has fields that its schema lacks. The edited {part} loses them."

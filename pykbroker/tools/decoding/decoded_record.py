@@ -62,6 +62,9 @@ class DecodedRecord:
     def data(self, part: str) -> bytes | None:
         return self.record.key if part == "key" else self.record.value
 
+    def subject(self, part: str) -> str:
+        return f"{self.topic}-{part}"
+
     def digest(self) -> str:
         """Return a hash of the content. An offset gets another record if its topic is recreated or its log truncated."""
         record = self.record
@@ -120,12 +123,8 @@ class DecodedRecord:
             return Decoded(fields)
         if self.schemas is None:
             return None
-        result = deserialize(self.schemas, part, data, self.record.headers)
-        if (
-            result.error
-            and len(data) in (8, 16)
-            and not may_have_subject(self.schemas, f"{self.topic}-{part}")
-        ):
+        result = deserialize(self.schemas, part, data, self.record.headers, self.subject(part))
+        if result.error and len(data) in (8, 16) and not may_have_subject(self.schemas, self.subject(part)):
             return None  # A Long or a UUID can begin like a schema ID.
         self._schema_ids[part] = result.schema_id
         if result.lacks_schema:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from functools import cache
+from uuid import UUID
 
 import pytest
 from confluent_kafka.schema_registry import (
@@ -200,6 +201,35 @@ def test_damaged_dead_letter_is_repaired_with_the_subject_of_its_target(api, bro
     broker.produce("dead-letters", data[:-1] if damage == "truncated" else b"\0\x7f" + data[2:])
     resend(api, "dead-letters", value=as_json(EDITED))
     assert deserialize(client, "PROTOBUF", broker.records("t")[-1]) == EDITED
+
+
+@pytest.mark.parametrize("framing", ["id", "guid"])
+def test_schema_is_found_in_the_context_of_the_topics_subject(api, broker, registry, framing):
+    def register(subject, schema, references=()):
+        document = json.dumps(schema_document("AVRO", json.dumps(schema), references))
+        status, response = request_json(
+            broker.schema_registry_url, "POST", f"/subjects/{subject}/versions", document, {}
+        )
+        assert status == 200
+        return response
+
+    # Both contexts have the same IDs, and a subject `payment`, for other schemas.
+    register("payment", AVRO | {"fields": FIELDS[::-1]})
+    register(":.shop:payment", AVRO)
+    foreign = register("other-value", "string")
+    own = register(":.shop:t-value", ["Payment"], [{"name": "Payment", "subject": "payment", "version": 1}])
+    assert own["id"] == foreign["id"]
+    prefix = b"\0" + own["id"].to_bytes(4) if framing == "id" else b"\1" + UUID(own["guid"]).bytes
+    broker.produce("t", prefix + b"\0\x02\x02x")
+    broker.create_topic("dead-letters")
+
+    opened = api.handle("GET", "record", {"topic": "t", "partition": 0, "offset": 0})["value"]
+    assert json.loads(opened["decoded"]["text"]) == {"amount": 1, "payee": "x"}
+    assert opened["schema"]["versions"] == [(":.shop:t-value", 1)]
+    assert resend(api, value=as_json({"amount": 2, "payee": "y"}))["warnings"] == []
+    assert broker.records("t")[1].value == prefix + b"\0\x04\x02y"
+    warnings = resend(api, topic="dead-letters")["warnings"]
+    assert ["in another context" in each for each in warnings] == ([True] if framing == "id" else [])
 
 
 def test_schema_header_cannot_contradict_the_encoding(api, broker, client):

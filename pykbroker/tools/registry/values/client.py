@@ -20,7 +20,7 @@ from urllib.parse import SplitResult, quote, unquote, urlsplit
 from pykbroker.base.machine import system
 from pykbroker.base.machine.clock import SystemClock
 from pykbroker.errors import shorten
-from pykbroker.tools.registry.names import DEFAULT_CONTEXT
+from pykbroker.tools.registry.names import context_prefix, qualify_with_parent
 from pykbroker.tools.registry.schemas import InvalidSchema, Reference, Schema, parse
 from pykbroker.tools.registry.values.write_rules import WriteRule, write_rules
 
@@ -127,12 +127,23 @@ class RegistryClient:
             return error.status is not None and error.status < HTTPStatus.INTERNAL_SERVER_ERROR
         return True
 
-    def by_id(self, schema_id: int | str) -> Schema:
-        """Return the schema with an ID or a GUID."""
-        return self._cached(schema_id, lambda: self.parse(self.document_by_id(schema_id)))
+    def by_id(self, schema_id: int | str, subject: str | None = None) -> Schema:
+        """Return the schema with an ID or a GUID.
 
-    def document_by_id(self, schema_id: int | str) -> Document:
-        return self._request(f"/schemas/{'ids' if isinstance(schema_id, int) else 'guids'}/{schema_id}")
+        Each context has its own IDs. The registry takes the context in which `subject` has this ID, or else the default one.
+        """
+        return self._cached(
+            id_path(schema_id, subject), lambda: self.parse(self.document_by_id(schema_id, subject))
+        )
+
+    def document_by_id(self, schema_id: int | str, subject: str | None = None) -> Document:
+        try:
+            return self._request(id_path(schema_id, subject))
+        except SchemaUnavailable as error:
+            # The user may have access to the schema through another subject.
+            if subject is None or error.status != HTTPStatus.FORBIDDEN:
+                raise
+            return self._request(id_path(schema_id, None))
 
     def latest(self, subject: str) -> RegisteredSchema:
         def load() -> RegisteredSchema:
@@ -152,13 +163,17 @@ class RegistryClient:
         names = self._cached(("subjects", schema_id), lambda: self._request_as(list, path))
         return [each for each in names if isinstance(each, str)]
 
-    def versions_of(self, schema_id: int | str) -> list[tuple[str, int]]:
-        """Return the subjects and versions that have the schema with an ID or a GUID, as far as the user may list them."""
+    def versions_of(self, schema_id: int | str, subject: str) -> list[tuple[str, int]]:
+        """Return the subjects and versions that have the schema of `by_id`, as far as the user may list them."""
 
         def load() -> list[tuple[str, int]]:
             try:
-                number = schema_id if isinstance(schema_id, int) else self._id_of_guid(schema_id)
-                rows = self._request_as(list, f"/schemas/ids/{number}/versions")
+                ids = [(schema_id, subject)] if isinstance(schema_id, int) else self._ids_of_guid(schema_id)
+                rows = [
+                    row
+                    for number, scope in ids
+                    for row in self._request_as(list, id_path(number, scope, "/versions"))
+                ]
                 return sorted((str(row["subject"]), self._number(row, "version")) for row in rows)
             except SchemaUnavailable as error:
                 if error.status not in (HTTPStatus.FORBIDDEN, HTTPStatus.NOT_FOUND):
@@ -167,18 +182,15 @@ class RegistryClient:
             except (TypeError, LookupError, AttributeError):
                 raise SchemaUnavailable(f"the response of {self.name} has no valid versions") from None
 
-        return self._cached(("versions", schema_id), load)
+        return self._cached(("versions", schema_id, subject), load)
 
-    def _id_of_guid(self, guid: str) -> int:
-        """Return a schema's ID in the default context. The same ID means another schema in another context."""
-        for row in self._request_as(list, f"/schemas/guids/{guid}/ids"):
-            if row["context"] == DEFAULT_CONTEXT:
-                return self._number(row, "id")
-        raise SchemaUnavailable(f"the default context has no schema {guid}", status=HTTPStatus.NOT_FOUND)
+    def _ids_of_guid(self, guid: str) -> list[tuple[int, str]]:
+        """Return a schema's ID in each context that has it, with the prefix of that context."""
+        rows = self._request_as(list, f"/schemas/guids/{guid}/ids")
+        return [(self._number(row, "id"), context_prefix(row["context"])) for row in rows]
 
-    def rules_of(self, schema_id: int | str, subjects: Iterable[str]) -> tuple[WriteRule, ...]:
-        """Return the write rules that apply to a schema in any of these subjects."""
-        document = self.document_by_id(schema_id)
+    def rules_of(self, document: Document, subjects: Iterable[str]) -> tuple[WriteRule, ...]:
+        """Return the write rules that apply to the result of `document_by_id` in any of these subjects."""
         return tuple(sorted({rule for subject in subjects for rule in self._rules(subject, document)}))
 
     def versions(self, subject: str) -> list[int]:
@@ -271,7 +283,7 @@ class RegistryClient:
         return number
 
     def _cached(self, key: object, load: Callable[[], T]) -> T:
-        """`key` is an ID, the path of an immutable resource, or a tuple for a result that may change."""
+        """`key` is the path of an immutable resource, or a tuple for a result that may change."""
         now_ms = self._clock.monotonic_ms()
         if key in self._cache:
             loaded_ms, cached = self._cache[key]
@@ -298,12 +310,12 @@ class RegistryClient:
             raise SchemaUnavailable(f"the response of {self.name} has no schema")
         if depth > MAX_REFERENCE_DEPTH:
             raise SchemaUnavailable(f"its references are nested more than {MAX_REFERENCE_DEPTH} levels deep")
+        parent = str(document.get("subject") or "")
         try:
             paths = [
-                (str(each["name"]), f"{subject_path(each['subject'])}/versions/{int(each['version'])}")
-                for each in document.get("references") or ()
+                (str(each["name"]), reference_path(each, parent)) for each in document.get("references") or ()
             ]
-        except (TypeError, KeyError, ValueError, OverflowError):
+        except (TypeError, AttributeError, KeyError, ValueError, OverflowError):
             raise SchemaUnavailable(
                 "each reference of a schema needs a name, a subject and a version"
             ) from None
@@ -370,6 +382,20 @@ class RegistryClient:
 
 def subject_path(subject: str) -> str:
     return f"/subjects/{quote(subject, safe='')}"
+
+
+def id_path(schema_id: int | str, subject: str | None, resource: str = "") -> str:
+    if isinstance(schema_id, str):
+        # A GUID is the same in all contexts. The response names no subject whose context its references could inherit.
+        return f"/schemas/guids/{schema_id}{resource}?referenceFormat=qualified"
+    query = f"?subject={quote(subject, safe='')}" if subject else ""
+    return f"/schemas/ids/{schema_id}{resource}{query}"
+
+
+def reference_path(reference: Document, parent: str) -> str:
+    """Return the path of a version that the subject `parent` refers to, by default in the parent's context."""
+    subject = qualify_with_parent(parent, reference["subject"])
+    return f"{subject_path(subject)}/versions/{int(reference['version'])}"
 
 
 def config_path(subject: str) -> str:

@@ -51,13 +51,15 @@ class Deserialized(NamedTuple):
     lacks_schema: bool = False
 
 
-def deserialize(source: RegistryClient, part: str, data: bytes | None, headers: Headers = ()) -> Deserialized:
-    """Decode data to the readable form. `part` is "key" or "value"."""
+def deserialize(
+    source: RegistryClient, part: str, data: bytes | None, headers: Headers = (), subject: str | None = None
+) -> Deserialized:
+    """Decode data to the readable form. `part` is "key" or "value", and `subject` selects the context of its schema ID."""
     frame = None if data is None else parse_frame(part, data, headers)
     if frame is None:
         return Deserialized(to_json_value(data))
     try:
-        return Deserialized(decode(source.by_id(frame.schema_id), frame), frame.schema_id)
+        return Deserialized(decode(source.by_id(frame.schema_id, subject), frame), frame.schema_id)
     except ValueError as error:
         lacks_schema = isinstance(error, SchemaUnavailable)
         return Deserialized(to_json_value(data), frame.schema_id, str(error), lacks_schema)
@@ -161,12 +163,12 @@ def message_names(schema: Schema) -> list[str]:
     return [name for name, _ in message_types(cast("ProtobufSchema", schema))]
 
 
-def find_payload(source: RegistryClient, part: str, data: bytes, headers: Headers) -> Payload:
+def find_payload(source: RegistryClient, part: str, data: bytes, headers: Headers, subject: str) -> Payload:
     """Raise ValueError if the data names no known schema, or is not a valid Protobuf message of it."""
     frame = parse_frame(part, data, headers)
     if frame is None:
         raise ValueError(f"the {part} names no schema")
-    schema = source.by_id(frame.schema_id)
+    schema = source.by_id(frame.schema_id, subject)
     if schema.type != "PROTOBUF":
         return Payload(schema, frame.data)
     from pykbroker.tools.registry.values.protobuf_data import decode_message, new_message  # noqa: PLC0415
@@ -176,15 +178,14 @@ def find_payload(source: RegistryClient, part: str, data: bytes, headers: Header
     return Payload(schema, message.data, new_message(protobuf_schema, message.indexes).DESCRIPTOR.full_name)
 
 
-def reserialize(
-    source: RegistryClient, part: str, data: bytes, headers: Headers, text: str, rules: tuple[WriteRule, ...]
-) -> bytes:
+def reserialize(old: Payload, part: str, data: bytes, text: str, rules: tuple[WriteRule, ...]) -> bytes:
     """Return a key or a value with other content, but with the same schema, message type and framing.
 
+    `old` is the payload of `data`.
+
     Raises:
-        ValueError: As for `find_payload` and `Serializer.serialize`.
+        ValueError: As for `Serializer.serialize`.
     """
-    old = find_payload(source, part, data, headers)
     framing = data[: len(data) - len(old.data)]
 
     # The original's framing replaces the ID and the message indexes that the serializer writes.

@@ -28,7 +28,7 @@ RESPONSES: dict[str, dict[str, Any]] = {
     "/schemas/ids/3": WHOLE,
     "/schemas/ids/4": {"schema": "{}", "schemaType": "JSON"},
     "/subjects/a%2Fpart/versions/2?deleted=true": PART,
-    f"/schemas/guids/{GUID}": {"schema": '"int"'},
+    f"/schemas/guids/{GUID}?referenceFormat=qualified": {"schema": '"int"'},
     "/subjects/t-value/versions/latest": {"id": 2, "schema": MESSAGES, "schemaType": "PROTOBUF"},
     "/config/t-value?defaultToGlobal=true": {"compatibilityLevel": "BACKWARD"},
 }
