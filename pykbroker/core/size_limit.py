@@ -6,9 +6,11 @@ No clock is involved, so the brokers of a cluster come to nearly the same result
 
 A topic is *protected* if it is internal or compacted, or has unlimited retention. It never loses records. If such a topic is
 what fills the directory, deleting all others would only delay its rejection. So a topic also stays as it is while the
-largest protected one is at least PROTECTED_RATIO times as large. That does not apply to the topic that is filling the
-directory at the moment, or a runaway producer could get a large protected topic rejected. But that topic is spared too
-if its records could not bring the directory within its limit.
+largest protected one is at least PROTECTED_RATIO times as large.
+
+There is one exception, or a runaway producer could get a large protected topic rejected: the topic that is filling the
+directory at the moment gives way however small it is. It does so only if the directory would otherwise stay above its
+limit, and gets within it that way. So a plan that suffices without the exception is the one that a command predicts.
 
 Examples, with a limit of 64 MB and so a step of 2 MB:
 
@@ -59,6 +61,19 @@ def plan_deletion(
         segment_sizes: The segments of each of its logs, oldest first.
         growing: The topic that has got most of the latest writes.
     """
+    plan = _plan_largest_first(segment_sizes, protected, limit_bytes, growing=None)
+    if plan.suffices or growing is None:
+        return plan
+    plan_with_growing = _plan_largest_first(segment_sizes, protected, limit_bytes, growing)
+    return plan_with_growing if plan_with_growing.suffices else plan
+
+
+def _plan_largest_first(
+    segment_sizes: Mapping[TopicPartition, Sequence[int]],
+    protected: Container[str],
+    limit_bytes: int,
+    growing: str | None,
+) -> DeletionPlan:
     # Both kinds of heap hold negated sizes, so that the largest comes first.
     partition_heaps: dict[str, list[tuple[int, int]]] = {}
     topic_sizes: Counter[str] = Counter()
@@ -88,7 +103,4 @@ def plan_deletion(
         heappush(partition_heaps[topic], (negated_log_size + freed, index))
         heappush(topic_heap, (-topic_sizes[topic], topic))
 
-    suffices = total <= limit_bytes
-    if growing is not None and not suffices:
-        return plan_deletion(segment_sizes, protected, limit_bytes)
-    return DeletionPlan(segment_counts, suffices)
+    return DeletionPlan(segment_counts, suffices=total <= limit_bytes)

@@ -37,6 +37,12 @@ def test_growing_topic_keeps_its_records_if_deleting_them_would_not_suffice():
     assert plan == ({}, False)
 
 
+def test_growing_topic_keeps_its_records_if_those_of_larger_topics_suffice():
+    """The preview of a new limit does not know the growing topic, and announces only the loss of debug here."""
+    sizes = logs(orders=2, debug=20, audit=50)
+    assert plan_deletion(sizes, {"audit"}, 64, growing="orders") == ({("debug", 0): 8}, True)
+
+
 def test_topic_is_as_large_as_all_its_partitions_and_its_largest_partition_gives_way():
     sizes = {("orders", 0): [10, 20], ("debug", 0): [5, 5], ("debug", 1): [5, 10], ("debug", 2): [5, 5]}
     assert plan_deletion(sizes, (), 64).segment_counts == {("debug", 1): 1}
