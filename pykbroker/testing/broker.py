@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import logging
 from collections import deque
-from collections.abc import Awaitable, Callable, Coroutine, Hashable, Iterable, Mapping
+from collections.abc import Callable, Coroutine, Hashable, Iterable, Mapping
 from contextlib import ExitStack
 from typing import TYPE_CHECKING, Any, TypeVar
 from urllib.parse import urlsplit
@@ -250,12 +250,6 @@ class Broker(DataApi):
         produced = self.requests.of("Produce")
         if produced and (message := self._node.run(explain_early_expiry, produced)):
             warn(message)
-
-    def _create(self, create: Callable[..., Awaitable[bytes]], name: str, *arguments: object) -> None:
-        __tracebackhide__ = True
-        if create is contents.create_topic:
-            self._consumers.release(name)
-        super()._create(create, name, *arguments)
 
     def _prepare(self, server: Server) -> None:
         self._consumers.allow_creation(server)

@@ -178,9 +178,6 @@ def kafka_session_broker(request: pytest.FixtureRequest) -> Iterator[Broker]:
     Once such a fixture has read `schema_registry_url`, a reset only soft-deletes the schemas of earlier tests. A schema
     ID that a shared serializer has cached therefore stays valid, and IDs and versions do not restart at 1.
 
-    A test may call `create_topic` for a topic that such a fixture has created, as long as the topic is empty. The new
-    topic replaces it for that test. If the number of partitions differs, the topic's consumers must rejoin their groups.
-
     When a new member joins a group that `share` has not declared, the broker also makes the group's old members rejoin.
     They may be consumers that an earlier test forgot to close, and would otherwise keep their partitions.
 
@@ -203,9 +200,6 @@ def kafka_session_broker(request: pytest.FixtureRequest) -> Iterator[Broker]:
 @pytest.fixture
 def kafka_broker(request: pytest.FixtureRequest) -> Iterator[Broker]:
     """A running `Broker` that is reset before the test's function-scoped fixtures. Clients use its `bootstrap_servers`.
-
-    If a fixture that runs before this one has created a topic, the test may replace it once with `create_topic`, as long
-    as the topic is empty.
 
     `@pytest.mark.kafka(settings=, sasl=, tls=, users=, emulate=, races=)` on a test, class or module gives each such
     test its own broker with these arguments. The ini options `kafka_settings` (NAME=VALUE lines), `kafka_emulate` and

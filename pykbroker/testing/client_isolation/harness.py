@@ -177,8 +177,6 @@ class Harness:
 
     def hand_over(self) -> None:
         """Give the broker to the test. Fixtures may have used it since the reset."""
-        if self._node().supervisor.is_up:
-            self._consumers.add_fixture_topics(self.server)
         self._isolation.own_new_clients()
 
     def try_reset(self) -> None:

@@ -8,7 +8,7 @@ reset *guesses* that every connected consumer is shared.
 Two things hide this from the next test:
 
 - A fetch from a deleted record starts at the first new one, whatever the consumer's `auto.offset.reset` is.
-- The test may create such a topic as if it did not exist. If it belongs to a fixture, only the test API may do so.
+- The test may create such a topic as if it did not exist, unless a fixture has created it.
 
 The guess is wrong for a member that a test forgot to close, which no longer polls and would block its group. So when a
 new member joins a group that was kept on a guess, the kept members are removed. Those that still run rejoin.
@@ -97,7 +97,6 @@ class RunningConsumers:
         self._groups: dict[str, set[str]] = {}  # The kept groups with their topics.
         self._members: dict[str, set[str]] = {}  # The members kept on a guess, until a new one joins.
         self._unclaimed: set[str] = set()  # The kept topics that this test may still create.
-        self._of_fixtures: set[str] = set()  # The topics that only `create_topic` may still create.
 
     def wrap_handler(self, bound: BoundApi) -> Hooks:
         """Return the hooks that record the topics of each Fetch, skip deleted records, and notice new members."""
@@ -193,9 +192,8 @@ class RunningConsumers:
         kept_internal = {OFFSETS_TOPIC} if self._groups else set()
         fenced = await reset.clear(server, setup, next_epochs, kept | kept_internal)
         self._unclaimed = kept - setup.topics.keys()
-        self._of_fixtures = set(setup.topics)
         topics = server.metadata.image.topics
-        self._starts = {topics[name].topic_id: {} for name in (*kept, *setup.topics)}
+        self._starts = {topics[name].topic_id: {} for name in kept}
         if kept:
             for partition in server.replicas:
                 if partition.topic in kept:
@@ -246,20 +244,6 @@ class RunningConsumers:
             self._members[group] = set() if is_shared else set(connections)
         known = (self._fetched[each] for each in connections.values() if each in self._fetched)
         return [Consumer(each.client_id, group, topics, each.origin, is_kept) for each in known]
-
-    def add_fixture_topics(self, server: Server) -> None:
-        """Treat the topics created since the reset as a fixture's. This runs in the test's thread."""
-        of_settings = {each.name for each in server.startup_topics}
-        for name, topic in server.metadata.image.topics.items():
-            if name not in of_settings and not is_internal(name):
-                self._of_fixtures.add(name)
-                self._starts.setdefault(topic.topic_id, {})
-
-    def release(self, topic: str) -> None:
-        """Let the test create a fixture's topic once, as it had to up to 1.2.0. This runs in the test's thread."""
-        if topic in self._of_fixtures:
-            self._of_fixtures.remove(topic)
-            self._unclaimed.add(topic)
 
     def allow_creation(self, server: Server) -> None:
         """Make the broker create a kept topic as if it did not exist."""

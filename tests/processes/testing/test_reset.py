@@ -81,12 +81,11 @@ def topics(servers):
     create(servers, "orders", 1)
 
 @pytest.mark.parametrize("partitions", [1, 3])
-def test_replaces_it_once(kafka_broker, partitions):
-    kafka_broker.create_topic("orders", partitions, {"retention.ms": "1000000"})
-    topic = kafka_broker.topics["orders"]
-    assert (topic.partitions, topic.config) == (partitions, {"retention.ms": "1000000"})
+def test_cannot_replace_it(kafka_broker, partitions):
     with pytest.raises(Exception, match="already exists"):
-        kafka_broker.create_topic("orders")
+        kafka_broker.create_topic("orders", partitions, {"retention.ms": "1000000"})
+    topic = kafka_broker.topics["orders"]
+    assert (topic.partitions, topic.config) == (1, {})
 
 def test_keeps_its_records(servers, kafka_broker):
     send(servers, "orders")
@@ -103,13 +102,16 @@ class TestMixin(KafkaMixin, unittest.TestCase):
     def topics(self):
         self.kafka_broker.create_topic("orders")
 
-    def test_replaces_it(self):
+    def test_cannot_replace_it(self):
+        with pytest.raises(Exception, match="already exists"):
+            self.kafka_broker.create_topic("orders", 3)
+        self.kafka_broker.delete_topic("orders")
         self.kafka_broker.create_topic("orders", 3)
         assert self.kafka_broker.topics["orders"].partitions == 3
 """
 
 
-def test_create_topic_replaces_the_empty_topic_of_an_earlier_fixture(pytester):
+def test_topic_of_an_earlier_fixture_must_be_deleted_before_it_is_created_again(pytester):
     run(pytester, RECREATED_TOPIC).assert_outcomes(passed=5)
 
 

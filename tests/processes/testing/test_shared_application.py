@@ -64,6 +64,9 @@ def test_before_the_class(client, kafka_broker, number):
 def test_that_replaces_the_topic(client, kafka_broker, partitions):
     with pytest.raises(Exception, match="TOPIC_ALREADY_EXISTS"):
         client.create_topics([admin.NewTopic("orders", 4)])["orders"].result(30)
+    with pytest.raises(Exception, match="already exists"):
+        kafka_broker.create_topic("orders", partitions)
+    kafka_broker.delete_topic("orders")
     kafka_broker.create_topic("orders", partitions)
     assert (kafka_broker.topics["orders"].partitions, kafka_broker.topics["orders"].config) == (partitions, {})
     with pytest.raises(Exception, match="already exists"):
