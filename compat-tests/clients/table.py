@@ -111,7 +111,7 @@ def client_of(check: str, names: list[str]) -> str | None:
 def scenarios(report: dict[str, Any], names: list[str]) -> dict[str, Scenario]:
     found: dict[str, Scenario] = defaultdict(Scenario)
     for check in report["checks"]:
-        path, _, test = check["current_id"].partition("::")
+        path, _, test = check["id"].partition("::")
         client = client_of(test, names)
         if "/clients/" in path and not path.endswith(NO_DRIVER) and client is not None:
             verdict = NOT_RUN if check["reason"] == CANNOT_RESTART else check["verdict"]

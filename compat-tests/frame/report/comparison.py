@@ -243,7 +243,7 @@ def _features(run: Run) -> dict[tuple[str, str], str]:
 def _read_check(check: dict[str, Any]) -> Result:
     fields = {key: value for key, value in check.items() if key in Result.__dataclass_fields__}
     verdict = FAIL if check["verdict"] == BLOCKED else check["verdict"]
-    return Result(**fields | {"id": check.get("current_id", check["id"]), "verdict": verdict})
+    return Result(**fields | {"verdict": verdict})
 
 
 def _feature_rows(entries: Sequence[Entry]) -> list[str]:

@@ -17,7 +17,7 @@ def write_json(results: Results, path: Path) -> None:
         "counts": results.counts(),
         "collected": results.collected,
         "running_when_unreachable": [*results.suspects],
-        "checks": [result.as_dict() | {"current_id": result.id} for result in results.checks.values()],
+        "checks": [result.as_dict() for result in results.checks.values()],
     }
     path.write_text(json.dumps(data, indent=1) + "\n")
 

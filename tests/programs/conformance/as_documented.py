@@ -94,14 +94,14 @@ def leftovers(address: str, timeout_s: float = DELETION_TIMEOUT_S) -> list[str]:
 
 
 def undeclared_refusals(report: dict[str, Any]) -> list[str]:
-    return [check["current_id"] for check in report["checks"] if check["undeclared"]]
+    return [check["id"] for check in report["checks"] if check["undeclared"]]
 
 
 def changed_verdicts(first: dict[str, Any], second: dict[str, Any]) -> Iterator[str]:
-    before = {check["current_id"]: check["verdict"] for check in first["checks"]}
+    before = {check["id"]: check["verdict"] for check in first["checks"]}
     for check in second["checks"]:
-        if before.get(check["current_id"]) != check["verdict"]:
-            yield f"{check['current_id']}: {before.get(check['current_id'])}, then {check['verdict']}"
+        if before.get(check["id"]) != check["verdict"]:
+            yield f"{check['id']}: {before.get(check['id'])}, then {check['verdict']}"
 
 
 def problems_of(name: str, options: argparse.Namespace) -> Iterator[str]:

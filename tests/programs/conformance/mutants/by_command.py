@@ -61,7 +61,7 @@ def outcome_of(bug: Bug, case: str) -> tuple[str, str]:
 
 
 def _failed(checks: list[dict[str, Any]]) -> list[str]:
-    return [check["current_id"] for check in checks if check["verdict"] == FAIL]
+    return [check["id"] for check in checks if check["verdict"] == FAIL]
 
 
 def main() -> int:
