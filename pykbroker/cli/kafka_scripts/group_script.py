@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
+from pykbroker.base.partition_ids import TopicPartition
 from pykbroker.base.text.terminal import escape_line
 from pykbroker.cli.common.client_options import Cluster
 from pykbroker.cli.common.tables import print_lines
@@ -18,7 +19,6 @@ from pykbroker.cli.kafka_scripts.script import (
     print_rows,
 )
 from pykbroker.errors import ApiError
-from pykbroker.tools.client import TopicPartition
 from pykbroker.tools.client.errors import CommandError, print_notice
 from pykbroker.tools.client.group_descriptions import ListedGroup, delete_group, find_groups, list_all_groups
 from pykbroker.tools.client.group_offsets import NO_PARTITION, PartitionLag, delete_offsets, describe_lags

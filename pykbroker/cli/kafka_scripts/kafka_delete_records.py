@@ -2,13 +2,13 @@ from __future__ import annotations
 
 from contextlib import suppress
 
+from pykbroker.base.partition_ids import TopicPartition
 from pykbroker.cli.common.client_options import CLUSTER, Cluster
 from pykbroker.cli.common.options import option
 from pykbroker.cli.common.tables import print_lines
 from pykbroker.cli.kafka_scripts.java_errors import java_error
 from pykbroker.cli.kafka_scripts.json_files import read_rows
 from pykbroker.cli.kafka_scripts.script import script
-from pykbroker.tools.client import TopicPartition
 from pykbroker.tools.client.errors import CommandError
 from pykbroker.tools.client.request_effects import Effect
 from pykbroker.tools.client.retries import BRIEF

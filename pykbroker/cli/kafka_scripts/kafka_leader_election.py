@@ -2,13 +2,13 @@ from __future__ import annotations
 
 import click
 
+from pykbroker.base.partition_ids import TopicPartition
 from pykbroker.cli.common.client_options import Cluster, connection_options
 from pykbroker.cli.common.options import flag, option
 from pykbroker.cli.common.tables import print_lines
 from pykbroker.cli.kafka_scripts.java_errors import java_error
 from pykbroker.cli.kafka_scripts.json_files import read_rows
 from pykbroker.cli.kafka_scripts.script import script
-from pykbroker.tools.client import TopicPartition
 from pykbroker.tools.client.errors import CommandError, require_success
 from pykbroker.tools.client.reassignment_requests import ELECTION_TIMEOUT_MS
 from pykbroker.tools.client.topic_lookup import group_by_topic

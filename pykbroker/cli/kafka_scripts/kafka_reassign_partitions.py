@@ -4,6 +4,7 @@ import json
 from collections.abc import Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING
 
+from pykbroker.base.partition_ids import TopicPartition
 from pykbroker.cli.common.client_options import CLUSTER, Cluster
 from pykbroker.cli.common.options import flag, option
 from pykbroker.cli.common.tables import print_lines
@@ -13,7 +14,7 @@ from pykbroker.cli.kafka_scripts.json_files import read_rows
 from pykbroker.cli.kafka_scripts.log_dir_moves import Replica
 from pykbroker.cli.kafka_scripts.script import script
 from pykbroker.cli.reassigning.reassign import parse_broker_ids
-from pykbroker.tools.client import TopicPartition, reassignment_requests
+from pykbroker.tools.client import reassignment_requests
 from pykbroker.tools.client.errors import CommandError
 from pykbroker.tools.client.topic_lookup import all_topics, partitions_by_key, require_topics
 from pykbroker.tools.reassignment.replica_placement import place_replicas

@@ -3,11 +3,11 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from pykbroker.base.machine.clock import SystemClock
+from pykbroker.base.partition_ids import TopicPartition
 from pykbroker.cli.common.client_options import CLUSTER, Cluster
 from pykbroker.cli.common.options import argument, option
 from pykbroker.cli.common.tables import print_lines
 from pykbroker.cli.kafka_scripts.script import script
-from pykbroker.tools.client import TopicPartition
 from pykbroker.tools.client.cluster import TRANSACTION
 from pykbroker.tools.client.errors import CommandError
 from pykbroker.tools.client.topic_lookup import (

@@ -7,9 +7,9 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 
+from pykbroker.base.partition_ids import TopicPartition
 from pykbroker.cli.common.client_options import Cluster
 from pykbroker.cli.common.tables import print_lines
-from pykbroker.tools.client import TopicPartition
 from pykbroker.tools.client.config_requests import BROKER, TOPIC, alter_configs
 from pykbroker.tools.client.reassignment_requests import PartitionReassignment
 from pykbroker.tools.client.topic_lookup import group_by_topic

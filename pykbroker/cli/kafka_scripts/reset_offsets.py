@@ -10,13 +10,13 @@ from datetime import UTC
 from typing import TYPE_CHECKING
 
 from pykbroker.base.machine.clock import SystemClock
+from pykbroker.base.partition_ids import TopicPartition
 from pykbroker.base.text.files import read_text
 from pykbroker.base.text.times import parse_time
 from pykbroker.base.text.words import pluralize
 from pykbroker.cli.common.client_options import Cluster
 from pykbroker.cli.common.tables import print_lines
 from pykbroker.cli.kafka_scripts.script import print_rows
-from pykbroker.tools.client import TopicPartition
 from pykbroker.tools.client.errors import CommandError, print_notice
 from pykbroker.tools.client.group_descriptions import find_groups, format_members
 from pykbroker.tools.client.group_offsets import set_offsets

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from pykbroker.base.partition_ids import TopicPartition
 from pykbroker.base.text.words import parse_list
 from pykbroker.cli.common.client_options import CLUSTER, OUTPUT, Cluster
 from pykbroker.cli.common.command_tree import command_group
@@ -16,7 +17,7 @@ from pykbroker.cli.reassigning.preview import (
     require_free_space,
     require_uncordoned_destinations,
 )
-from pykbroker.tools.client import TopicPartition, reassignment_requests
+from pykbroker.tools.client import reassignment_requests
 from pykbroker.tools.client.config_requests import BROKER, alter_configs, describe_configs
 from pykbroker.tools.client.errors import CommandError, print_notice
 from pykbroker.tools.client.topic_lookup import require_topics

@@ -11,6 +11,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager
 
 from pykbroker.base.installation.collector import rare_collections
+from pykbroker.base.partition_ids import TopicPartition
 from pykbroker.cli.common.client_options import CLUSTER, Cluster
 from pykbroker.cli.common.command_tree import command
 from pykbroker.cli.common.decoded_records import (
@@ -20,7 +21,6 @@ from pykbroker.cli.common.decoded_records import (
 from pykbroker.cli.common.options import flag, option
 from pykbroker.cli.records.record_printer import RecordPrinter
 from pykbroker.cli.records.selection_options import TOPICS, UNTIL, WHERE
-from pykbroker.tools.client import TopicPartition
 from pykbroker.tools.client.errors import CommandError, print_notice
 from pykbroker.tools.client.offset_target import parse_target, resolve_target
 from pykbroker.tools.client.read_ends import TRANSACTION_WAIT_MS, readable_ends, require_reached, stable_ends

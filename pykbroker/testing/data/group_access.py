@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING
 
+from pykbroker.base.partition_ids import TopicPartition
 from pykbroker.core.cluster.topics import OFFSETS_TOPIC
 from pykbroker.core.groups.commands import (
     DescribedMember,
@@ -41,7 +42,7 @@ from pykbroker.core.sharing.in_flight import TERMINAL_STATES
 from pykbroker.errors import ApiError
 from pykbroker.testing.data.broker_lookup import NotYet
 from pykbroker.testing.data.contents import Member, led_partition
-from pykbroker.testing.data.group_contents import Positions, ShareProgress, TopicPartition
+from pykbroker.testing.data.group_contents import Positions, ShareProgress
 
 if TYPE_CHECKING:
     from pykbroker.assembly.broker import Broker as Server

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING, NamedTuple
 
+from pykbroker.base.partition_ids import TopicPartition
 from pykbroker.core.cluster.topics import OFFSETS_TOPIC
 from pykbroker.core.groups.commands import NO_GENERATION, CommitOffsets, ListGroups, OffsetToCommit
 from pykbroker.errors import ApiError
@@ -21,8 +22,6 @@ if TYPE_CHECKING:
     from pykbroker.assembly.broker import Broker as Server
     from pykbroker.testing.data.broker_lookup import Node
     from pykbroker.testing.data.group_access import GroupAccess
-
-TopicPartition = tuple[str, int]
 
 
 class Positions(NamedTuple):

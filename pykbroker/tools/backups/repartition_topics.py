@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from functools import cached_property
 
-from pykbroker.tools.client import TopicPartition
+from pykbroker.base.partition_ids import TopicPartition
 from pykbroker.tools.client.cluster import Cluster
 from pykbroker.tools.client.group_descriptions import list_all_groups
 from pykbroker.tools.client.group_offsets import committed_offsets

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING
 
+from pykbroker.base.partition_ids import TopicPartition
 from pykbroker.tools.backups.restore_plan import TopicPlan
 from pykbroker.tools.backups.restored_batches import batches_with_offsets, renumbered_batches
-from pykbroker.tools.client import TopicPartition
 from pykbroker.tools.client.cluster import Cluster
 from pykbroker.tools.client.errors import CommandError, broker_error
 from pykbroker.tools.client.record_writer import REQUEST_TIMEOUT_MS, RecordWriter

@@ -14,9 +14,9 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 
+from pykbroker.base.partition_ids import TopicPartition
 from pykbroker.tools.backups.folder import BackupFolder
 from pykbroker.tools.backups.manifest import Manifest
-from pykbroker.tools.client import TopicPartition
 
 PERIOD_MS = 7 * 86_400_000
 MIN_SHARE_BYTES = 8 * 1024 * 1024

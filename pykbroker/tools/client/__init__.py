@@ -20,6 +20,3 @@ errors           errors that state the cause and the fix
 Any function may raise a StartError, such as `CommandError`, whose message ends the command. Docstrings
 mention only other errors.
 """
-
-TopicPartition = tuple[str, int]
-"""A topic name and a partition index."""

@@ -9,9 +9,9 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, NamedTuple
 
+from pykbroker.base.partition_ids import TopicPartition
 from pykbroker.base.text.words import closest_name
 from pykbroker.errors import ApiError
-from pykbroker.tools.client import TopicPartition
 from pykbroker.tools.client.cluster import Cluster
 from pykbroker.tools.client.errors import CommandError, NotFound, error_of, require_success
 from pykbroker.tools.client.group_requests import (

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from itertools import islice
 from typing import Any, NamedTuple
 
-from pykbroker.tools.client import TopicPartition
+from pykbroker.base.partition_ids import TopicPartition
 from pykbroker.tools.client.cluster import Cluster
 from pykbroker.tools.client.errors import require_success
 from pykbroker.tools.client.group_descriptions import find_group

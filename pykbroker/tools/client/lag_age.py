@@ -26,7 +26,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
 from pykbroker.base.machine.clock import SystemClock
-from pykbroker.tools.client import TopicPartition
+from pykbroker.base.partition_ids import TopicPartition
 from pykbroker.tools.client.cluster import Cluster
 from pykbroker.tools.client.errors import CommandError, broker_error
 from pykbroker.tools.client.group_offsets import PartitionLag, existing_topics

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
-from pykbroker.tools.client import TopicPartition
+from pykbroker.base.partition_ids import TopicPartition
 from pykbroker.tools.client.cluster import Cluster
 from pykbroker.tools.client.connection import REQUEST_TIMEOUT_S
 from pykbroker.tools.client.errors import CommandError, require_success

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
+from pykbroker.base.partition_ids import TopicPartition
 from pykbroker.base.text.words import join_first, strip_list_spaces
 from pykbroker.core.security.operations import AclOperation
-from pykbroker.tools.client import TopicPartition
 from pykbroker.tools.client.acl_requests import is_denied
 from pykbroker.tools.client.cluster import Cluster
 from pykbroker.tools.client.errors import CommandError, broker_error

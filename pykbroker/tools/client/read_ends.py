@@ -23,8 +23,8 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING, NamedTuple
 
+from pykbroker.base.partition_ids import TopicPartition
 from pykbroker.base.text.words import join_first
-from pykbroker.tools.client import TopicPartition
 from pykbroker.tools.client.acl_requests import has_authorizer
 from pykbroker.tools.client.cluster import Cluster
 from pykbroker.tools.client.errors import BrokerUnavailable, CommandError, print_notice, require_success

@@ -11,7 +11,7 @@ from operator import attrgetter
 from typing import NamedTuple
 
 from pykbroker.base.machine.clock import SystemClock
-from pykbroker.tools.client import TopicPartition
+from pykbroker.base.partition_ids import TopicPartition
 from pykbroker.tools.client.cluster import Cluster
 from pykbroker.tools.client.errors import CommandError, NotFound, broker_error, damaged_batch_error
 from pykbroker.tools.client.topic_lookup import (

@@ -25,9 +25,9 @@ from confluent_kafka import (
 from confluent_kafka import TopicPartition as LibraryPartition
 
 from pykbroker.base.machine.clock import SystemClock
+from pykbroker.base.partition_ids import TopicPartition
 from pykbroker.base.processes.standard_streams import has_reader
 from pykbroker.base.text.java_patterns import compile_pattern
-from pykbroker.tools.client import TopicPartition
 from pykbroker.tools.client.cluster import Cluster
 from pykbroker.tools.client.errors import CommandError, damaged_batch_error, print_notice
 from pykbroker.tools.client.librdkafka import (

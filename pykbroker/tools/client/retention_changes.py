@@ -12,8 +12,8 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING
 
 from pykbroker.base.machine.clock import SystemClock
+from pykbroker.base.partition_ids import TopicPartition
 from pykbroker.base.text.words import format_bytes, join_first, pluralize
-from pykbroker.tools.client import TopicPartition
 from pykbroker.tools.client.cluster import Cluster
 from pykbroker.tools.client.config_requests import BROKER, TOPIC, describe_configs, target_node
 from pykbroker.tools.client.errors import CommandError, require_success

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 
-from pykbroker.tools.client import TopicPartition
+from pykbroker.base.partition_ids import TopicPartition
 from pykbroker.tools.client.cluster import Cluster
 from pykbroker.tools.client.errors import error_of, require_success
 from pykbroker.tools.client.group_requests import CommittedOffset

@@ -9,9 +9,9 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterator, Mapping
 
+from pykbroker.base.partition_ids import TopicPartition
 from pykbroker.base.text.words import format_bytes, join_first, parse_list
 from pykbroker.core.size_limit import SETTING, is_protected, plan_deletion
-from pykbroker.tools.client import TopicPartition
 from pykbroker.tools.client.cluster import Cluster
 from pykbroker.tools.client.config_requests import (
     BROKER,

@@ -8,9 +8,9 @@ from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from copy import copy
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from pykbroker.base.partition_ids import TopicPartition
 from pykbroker.base.text.words import closest_name, join_first
 from pykbroker.core.cluster.topics import invalid_topic_name
-from pykbroker.tools.client import TopicPartition
 from pykbroker.tools.client.cluster import Cluster
 from pykbroker.tools.client.errors import CommandError, NotFound, broker_error
 from pykbroker.tools.client.request_effects import Effect

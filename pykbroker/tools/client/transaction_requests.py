@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Any
 
-from pykbroker.tools.client import TopicPartition
+from pykbroker.base.partition_ids import TopicPartition
 from pykbroker.tools.client.cluster import TRANSACTION, Cluster
 from pykbroker.tools.client.errors import require_success
 from pykbroker.tools.client.topic_lookup import (

@@ -16,7 +16,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from pykbroker.tools.client import TopicPartition
+from pykbroker.base.partition_ids import TopicPartition
 from pykbroker.tools.client.cluster import GROUP, TRANSACTION, Cluster
 from pykbroker.tools.client.errors import CommandError, require_success
 from pykbroker.tools.client.group_offsets import MAX_OFFSETS_PER_COMMIT

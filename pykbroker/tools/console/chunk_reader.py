@@ -44,7 +44,7 @@ class PendingRecord(Record):
 
 
 @dataclass
-class RecordChunk:
+class ScannedChunk:
     """The records of one partition from offset `start` up to `end`.
 
     Attributes:
@@ -86,12 +86,12 @@ class ChunkReader:
     committed_only: bool = False
     bytes_read: int = 0
 
-    def read(self, ranges: Mapping[int, tuple[int, int]], is_forward: bool) -> dict[int, RecordChunk]:
+    def read(self, ranges: Mapping[int, tuple[int, int]], is_forward: bool) -> dict[int, ScannedChunk]:
         """Read a range (start, exclusive end) from each partition: a prefix of it if `is_forward`, or else a suffix.
 
         Raise `CommandError` if a broker is unreachable or denies access to the topic.
         """
-        chunks = {number: RecordChunk(start, end, start) for number, (start, end) in ranges.items()}
+        chunks = {number: ScannedChunk(start, end, start) for number, (start, end) in ranges.items()}
         pending = list(chunks)
         while pending:
             before = {number: chunks[number].position for number in pending}
@@ -109,7 +109,7 @@ class ChunkReader:
         return chunks
 
     def _fetch_more(
-        self, chunks: Mapping[int, RecordChunk], numbers: Sequence[int], is_forward: bool
+        self, chunks: Mapping[int, ScannedChunk], numbers: Sequence[int], is_forward: bool
     ) -> None:
         by_leader: dict[int, dict[int, int]] = defaultdict(dict)
         for number in numbers:
@@ -123,7 +123,7 @@ class ChunkReader:
                 self.bytes_read += len(row.records or b"")
 
     def _fetch_with_outcomes(
-        self, leader: int, positions: Mapping[int, int], chunks: Mapping[int, RecordChunk]
+        self, leader: int, positions: Mapping[int, int], chunks: Mapping[int, ScannedChunk]
     ) -> Sequence[PartitionData]:
         """Fetch from one leader, so that each partition lists the aborted transactions among its records."""
         rows = self._fetch(leader, positions, chunks, self.committed_only)
@@ -141,7 +141,7 @@ class ChunkReader:
         self,
         leader: int,
         positions: Mapping[int, int],
-        chunks: Mapping[int, RecordChunk],
+        chunks: Mapping[int, ScannedChunk],
         committed_only: bool,
     ) -> Sequence[PartitionData]:
         """Fetch from one leader. If the response exceeds the size limit, fetch each partition separately."""
@@ -197,7 +197,7 @@ def batches_in(row: PartitionData, committed_only: bool) -> Iterator[Sequence[Re
 
 
 def add_response(
-    chunk: RecordChunk, row: PartitionData, is_forward: bool, max_kept_bytes: int, committed_only: bool
+    chunk: ScannedChunk, row: PartitionData, is_forward: bool, max_kept_bytes: int, committed_only: bool
 ) -> None:
     """Add one partition of a fetch response to its chunk."""
     if row.error_code:
@@ -215,7 +215,7 @@ def add_response(
 
 
 def add_records(
-    chunk: RecordChunk,
+    chunk: ScannedChunk,
     row: PartitionData,
     is_forward: bool,
     max_kept_bytes: int,

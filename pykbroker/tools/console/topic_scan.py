@@ -16,7 +16,7 @@ from heapq import heappop, heappush
 from typing import Any, NamedTuple
 
 from pykbroker.base.machine.clock import Clock
-from pykbroker.tools.console.chunk_reader import ChunkReader, RecordChunk
+from pykbroker.tools.console.chunk_reader import ChunkReader, ScannedChunk
 from wire.records.record import Record
 
 MAX_PARTITIONS = 100  # per round
@@ -74,7 +74,7 @@ class PartitionScan:
             return max(self.first, self.end - self.size), self.end
         return self.first, min(self.end, self.first + self.size)
 
-    def add_chunk(self, chunk: RecordChunk) -> None:
+    def add_chunk(self, chunk: ScannedChunk) -> None:
         is_usable = chunk.position >= chunk.end if self.newest_first else chunk.position > chunk.start
         if is_usable:
             self.size = min(len(chunk.records) if chunk.is_trimmed else self.size * 4, MAX_CHUNK_OFFSETS)
@@ -84,7 +84,7 @@ class PartitionScan:
         else:
             self._skip_unreadable(chunk)
 
-    def _buffer(self, chunk: RecordChunk) -> None:
+    def _buffer(self, chunk: ScannedChunk) -> None:
         records = [record for record in chunk.records if self.first <= record.offset < self.end]
         if self.newest_first:
             self.end = chunk.start
@@ -93,7 +93,7 @@ class PartitionScan:
             self.first = min(chunk.position, self.end)
         self.buffered.extend(records)
 
-    def _skip_unreadable(self, chunk: RecordChunk) -> None:
+    def _skip_unreadable(self, chunk: ScannedChunk) -> None:
         """Skip one record, or the rest of an unavailable partition."""
         if self.newest_first:
             self.end -= 1

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 from pykbroker.base.machine import system
 from pykbroker.base.machine.clock import SystemClock
-from pykbroker.tools.client import TopicPartition
+from pykbroker.base.partition_ids import TopicPartition
 from pykbroker.tools.client.cluster import Cluster
 from pykbroker.tools.client.errors import CommandError
 from pykbroker.tools.client.read_ends import require_stable

@@ -20,8 +20,8 @@ from hashlib import sha256
 from typing import TYPE_CHECKING, NamedTuple
 
 from pykbroker.base.machine.clock import SystemClock
+from pykbroker.base.partition_ids import TopicPartition
 from pykbroker.base.text.times import format_age
-from pykbroker.tools.client import TopicPartition
 from pykbroker.tools.client.cluster import Cluster
 from pykbroker.tools.client.config_requests import BROKER, describe_configs
 from pykbroker.tools.client.errors import CommandError

@@ -7,7 +7,7 @@ from fnmatch import fnmatchcase
 from typing import NamedTuple
 
 from pykbroker.base.machine.clock import SystemClock
-from pykbroker.tools.client import TopicPartition
+from pykbroker.base.partition_ids import TopicPartition
 from pykbroker.tools.client.cluster import Cluster
 from pykbroker.tools.client.errors import NotFound
 from pykbroker.tools.client.key_placement import KeyPlacer, UnknownPartitioner

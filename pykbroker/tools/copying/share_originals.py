@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from pykbroker.tools.client import TopicPartition
+from pykbroker.base.partition_ids import TopicPartition
 from pykbroker.tools.client.cluster import Cluster
 from pykbroker.tools.client.errors import CommandError, NotFound
 from pykbroker.tools.client.record_reader import RecordReader, RecordsDeleted

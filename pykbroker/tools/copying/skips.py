@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Collection, Iterable
 
-from pykbroker.tools.client import TopicPartition
+from pykbroker.base.partition_ids import TopicPartition
 from pykbroker.tools.client.errors import CommandError
 from pykbroker.tools.client.topic_lookup import format_partition
 

@@ -7,8 +7,8 @@ from collections import defaultdict
 
 from pykbroker.base.machine import system
 from pykbroker.base.machine.clock import SystemClock
+from pykbroker.base.partition_ids import TopicPartition
 from pykbroker.base.text.words import format_bytes
-from pykbroker.tools.client import TopicPartition
 from pykbroker.tools.client.cluster import Cluster
 from pykbroker.tools.client.config_requests import describe_topic_configs
 from pykbroker.tools.client.errors import CommandError, print_notice

@@ -38,7 +38,7 @@ from hashlib import sha256
 from itertools import pairwise
 from typing import NamedTuple
 
-from pykbroker.tools.client import TopicPartition
+from pykbroker.base.partition_ids import TopicPartition
 
 MAX_SAVING_STEPS = 1_000_000
 """How many nodes the searches for needless copies visit in all. This takes a few seconds."""

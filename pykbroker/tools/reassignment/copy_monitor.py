@@ -10,8 +10,8 @@ from collections import deque
 from collections.abc import Mapping
 from typing import NamedTuple
 
+from pykbroker.base.partition_ids import TopicPartition
 from pykbroker.base.text.words import format_bytes
-from pykbroker.tools.client import TopicPartition
 from pykbroker.tools.client.log_dir_requests import replica_sizes
 from pykbroker.tools.reassignment.replica_placement import Assignment
 from pykbroker.tools.reassignment.snapshot import Disks, PartitionState

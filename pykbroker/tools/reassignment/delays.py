@@ -6,8 +6,8 @@ from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping
 from typing import Protocol
 
+from pykbroker.base.partition_ids import TopicPartition
 from pykbroker.base.text.words import join_first
-from pykbroker.tools.client import TopicPartition
 
 REPORT_AFTER_MS = 10_000
 """A shorter delay is normal during an election or a restart."""

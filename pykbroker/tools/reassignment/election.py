@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from pykbroker.base.machine.clock import SystemClock
+from pykbroker.base.partition_ids import TopicPartition
 from pykbroker.base.text.words import pluralize
-from pykbroker.tools.client import TopicPartition, reassignment_requests
+from pykbroker.tools.client import reassignment_requests
 from pykbroker.tools.client.cluster import Cluster
 from pykbroker.tools.client.retries import RETRY_TIMEOUT_MS
 from pykbroker.tools.reassignment.delays import Delays, StatusLine

@@ -28,8 +28,9 @@ from itertools import islice
 
 from pykbroker.base.machine import system
 from pykbroker.base.machine.clock import SystemClock
+from pykbroker.base.partition_ids import TopicPartition
 from pykbroker.base.text.words import pluralize
-from pykbroker.tools.client import TopicPartition, reassignment_requests
+from pykbroker.tools.client import reassignment_requests
 from pykbroker.tools.client.cluster import Cluster
 from pykbroker.tools.client.errors import BrokerUnavailable, CommandError
 from pykbroker.tools.client.retries import BRIEF

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Collection, Sequence
 
+from pykbroker.base.partition_ids import TopicPartition
 from pykbroker.base.text.words import pluralize
-from pykbroker.tools.client import TopicPartition
 from pykbroker.tools.client.errors import CommandError, print_notice
 from pykbroker.tools.reassignment.replica_placement import Assignment, place_replicas, replace_brokers
 from pykbroker.tools.reassignment.snapshot import Disks, Snapshot

@@ -6,7 +6,8 @@ from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING, NamedTuple
 
-from pykbroker.tools.client import TopicPartition, reassignment_requests
+from pykbroker.base.partition_ids import TopicPartition
+from pykbroker.tools.client import reassignment_requests
 from pykbroker.tools.client.cluster import Cluster
 from pykbroker.tools.client.errors import BrokerUnavailable, CommandError, broker_error
 from pykbroker.tools.client.log_dir_requests import LogDirs, describe_log_dirs, is_cordoned, replica_sizes

@@ -23,8 +23,9 @@ import re
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from typing import NamedTuple
 
+from pykbroker.base.partition_ids import TopicPartition
 from pykbroker.base.text.words import parse_list
-from pykbroker.tools.client import TopicPartition, reassignment_requests
+from pykbroker.tools.client import reassignment_requests
 from pykbroker.tools.client.cluster import Cluster
 from pykbroker.tools.client.config_requests import (
     BROKER,

@@ -21,7 +21,7 @@ from pykbroker.tools.client.errors import CommandError
 from pykbroker.tools.client.group_offsets import PartitionLag
 from pykbroker.tools.client.group_requests import Group
 from pykbroker.tools.console import client_pool, groups, opened_record, topic_scan
-from pykbroker.tools.console.chunk_reader import RecordChunk
+from pykbroker.tools.console.chunk_reader import ScannedChunk
 from pykbroker.tools.console.client_pool import ClientPool
 from pykbroker.tools.console.lag_history import MAX_GAP_MS, MAX_POINTS, Point, add_point
 from pykbroker.tools.console.listener import ConsoleListener
@@ -118,13 +118,13 @@ class DamagedPartition:
 
     bytes_read = 0
 
-    def read(self, spans: dict[int, tuple[int, int]], is_beginning_enough: bool) -> dict[int, RecordChunk]:
+    def read(self, spans: dict[int, tuple[int, int]], is_beginning_enough: bool) -> dict[int, ScannedChunk]:
         return {number: self.piece(*span) for number, span in spans.items()}
 
-    def piece(self, start: int, end: int) -> RecordChunk:
+    def piece(self, start: int, end: int) -> ScannedChunk:
         if start <= 5 < end:
-            return RecordChunk(start, end, start, error="damaged")
-        return RecordChunk(
+            return ScannedChunk(start, end, start, error="damaged")
+        return ScannedChunk(
             start, end, end, [Record(offset, offset, None, b"") for offset in range(start, end)]
         )
 

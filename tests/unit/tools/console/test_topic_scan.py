@@ -11,7 +11,7 @@ import pytest
 
 from pykbroker.testing import Broker
 from pykbroker.tools.console import records, topic_scan
-from pykbroker.tools.console.chunk_reader import RecordChunk, add_records
+from pykbroker.tools.console.chunk_reader import ScannedChunk, add_records
 from pykbroker.tools.console.listener import ConsoleListener
 from tests.support.json_http import call_api
 from wire.messages.fetch import PartitionData
@@ -118,7 +118,7 @@ def test_time_selects_records_whose_timestamps_are_out_of_order(
 @pytest.mark.parametrize(("is_forward", "kept"), [(True, [0, 1, 2]), (False, [98, 99])])
 def test_chunk_keeps_few_records_of_a_highly_compressed_batch(is_forward: bool, kept: list[int]) -> None:
     batch = build_batch([Record(0, 0, None, bytes(10_000))] * 100, codec=Codec.GZIP)
-    chunk = RecordChunk(0, 100, 0)
+    chunk = ScannedChunk(0, 100, 0)
     add_records(chunk, PartitionData(records=bytes(batch)), is_forward, 25_000)
     assert [record.offset for record in chunk.records] == kept
     assert (chunk.start, chunk.position) == (kept[0], kept[-1] + 1)
