@@ -118,12 +118,15 @@ def translate_offsets(
         return match_prefix(cluster, name, records, number, end, keeps_offsets) is not None
 
     for keeps_offsets in (True, False):
-        if all(matches(number, keeps_offsets) for number in numbers):
-            offsets = []
-            for each in saved:
-                offset = partitions[each.partition].new_offset(each.offset, keeps_offsets)
-                offsets.append(each._replace(offset=max(offset, existing[each.partition].start)))
-            return offsets
+        if not all(matches(number, keeps_offsets) for number in numbers):
+            continue
+
+        translated = []
+        for committed in saved:
+            new_offset = partitions[committed.partition].new_offset(committed.offset, keeps_offsets)
+            log_start_offset = existing[committed.partition].start
+            translated.append(committed._replace(offset=max(new_offset, log_start_offset)))
+        return translated
     raise CommandError(
         f"topic {name} does not have the saved records, so their offsets mean nothing there; {fix}"
     )

@@ -94,7 +94,11 @@ class SavedRecords:
         start = max(start, self.offsets(number).start)
         for path, segment in self._segments(number, start):
             salvage = self._salvages.get(path)
-            for batch in stored_batches(path, segment.size) if salvage is None else salvage.batches(path):
+            if salvage is None:
+                batches = stored_batches(path, segment.size)
+            else:
+                batches = salvage.batches(path)
+            for batch in batches:
                 yield from chunks_of(batch, start)
 
 

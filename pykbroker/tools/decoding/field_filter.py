@@ -35,9 +35,14 @@ class FieldFilter:
 
     def __init__(self, path: str, expected: str) -> None:
         self.part, _, self._path = path.partition(".")
-        if self.part not in ("key", "value") and not (self.part == "header" and self._path):
-            self.part, self._path = "value", path
-        self._expected = self._string = expected
+        names_header = self.part == "header" and bool(self._path)
+        names_part = self.part in ("key", "value") or names_header
+        if not names_part:
+            self.part = "value"
+            self._path = path
+
+        self._expected = expected
+        self._string = expected
         self._number: Decimal | None = None
         with suppress(ValueError):
             if expected.startswith('"'):

@@ -100,7 +100,8 @@ class SchemaPlanner:
     def _compare_locally(self, declared: DeclaredSchema, existing: list[int]) -> Iterator[str]:
         level = LEVELS.get(self._registry.compatibility(declared.subject) or "", LEVELS["BACKWARD"])
         new = declared.schema
-        for version in existing if level.is_transitive else existing[-1:]:
+        compared_versions = existing if level.is_transitive else existing[-1:]
+        for version in compared_versions:
             old = self._registry.parse(self._registry.document_of_version(declared.subject, version))
             if level.new_reads_old:
                 yield from (

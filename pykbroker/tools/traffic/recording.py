@@ -23,8 +23,18 @@ FORMAT_KEY = "pykbroker_recording"
 MAX_MESSAGE_BYTES = 16 * 1024 * 1024
 MAX_LINE_BYTES = MAX_MESSAGE_BYTES // 3 * 4 + 1000
 SASL_APIS = (SASL_HANDSHAKE, SASL_AUTHENTICATE)
-OPENED, REQUEST, RESPONSE, CLOSED, LEFT_OUT = "opened", "request", "answer", "closed", "left_out"
-SASL, OVERSIZED, MALFORMED = "sasl", "oversized", "malformed"
+
+# The kinds of events.
+OPENED = "opened"
+REQUEST = "request"
+RESPONSE = "answer"
+CLOSED = "closed"
+LEFT_OUT = "left_out"
+
+# The reasons why a request is left out.
+SASL = "sasl"
+OVERSIZED = "oversized"
+MALFORMED = "malformed"
 
 
 class InvalidRecordingError(ValueError):
