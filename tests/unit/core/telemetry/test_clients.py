@@ -146,8 +146,10 @@ def test_pushed_values_are_bounded_in_memory(monkeypatch: pytest.MonkeyPatch) ->
     pushed.record(ID, {}, points, now_ms=0, expires_ms=10_000)
     pushed.record(b"another", {}, points, now_ms=5000, expires_ms=20_000)
     assert ([len(each.values) for each in pushed], pushed.dropped_count) == ([3], 7)
+
+    # The first client has expired, so its memory goes to the other one.
     pushed.record(b"another", {}, points, now_ms=10_000, expires_ms=20_000)
-    assert [len(each.values) for each in pushed] == [3]
+    assert [(len(each.values), each.expires_ms) for each in pushed] == [(3, 20_000)]
 
 
 def test_push_cost_is_independent_of_the_client_count() -> None:
