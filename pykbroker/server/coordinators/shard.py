@@ -2,7 +2,8 @@
 
 A coordinator of groups or transactions keeps its state in memory, and its only durable copy in a partition of an internal
 topic. After a failover, another broker replays that partition. So a client must never learn of a state that the replay would
-not reach. But waiting for replication after each command would allow only one command per round trip between brokers.
+not reach. But waiting for the commit after each command would allow only one command per flush, or per round trip
+between brokers.
 
 The shard therefore lets its machine run ahead of the high watermark, and withholds the results instead. It works in
 *turns*. A turn decides commands, applies their records at once so that the next command sees them, and appends the
@@ -47,10 +48,11 @@ Failures:
 - A bug during loading closes the shard, and the next request triggers another attempt.
 
 Example: the shard is idle, and consumer A commits an offset. Its turn appends a record at offset 40 and withholds the
-reply. While the followers fetch that record, B commits too and C fetches its offsets, so both are queued. The high
-watermark reaches 41: the task replies to A, and runs one turn for B and C. C has written nothing, but gets its reply
-together with B, at the high watermark 42. With a replication factor of 1, each append is committed at once, and every
-request gets its reply within its own turn.
+reply. While this broker flushes that record and the followers fetch it, B commits too and C fetches its offsets, so both
+are queued. The high watermark reaches 41: the task replies to A, and runs one turn for B and C. C has written nothing, but
+gets its reply together with B, at the high watermark 42. With a replication factor of 1, the shard is in flight until the
+flush ends, which the log directory's journal can share among many shards (log/journal). If no flush is required either, as
+in an in-memory broker, each append is committed at once, and every request gets its reply within its own turn.
 
 Kafka counterpart: CoordinatorRuntime.CoordinatorContext.
 """

@@ -7,16 +7,18 @@ line, which is the *high watermark*, and wakes whatever waits for it to move (wa
 What a replica may do depends on its `Role`. A LEADER appends and computes the high watermark, a FOLLOWER copies both, and
 the three other roles belong to a leader that is giving way. A leader can also be *in doubt*. roles.py lists the transitions.
 
-An append is synchronous. It validates, writes, advances the high watermark and wakes the waiters without an await in
-between, so records are stored in the order of the calls and no lock is needed.
+An append is synchronous. It validates and writes without an await in between, so records are stored in the order of the
+calls and no lock is needed. It only requests the flush, which runs in a worker thread and syncs either the log's own files
+or a copy of its tail in the journal (log_flusher.py). Both count as *flushed* here. The high watermark advances when that
+flush ends or a follower fetches, and during the append itself only if there is neither to wait for.
 
 Invariants:
 
 1. `log_start_offset <= last_stable_offset <= high_watermark <= log_end_offset`. Followers read up to the log end offset,
    consumers up to the high watermark, and `read_committed` consumers up to the last stable offset.
-2. A record is committed when it is below the high watermark. The high watermark of an only replica is its log end offset.
-   With followers, in_sync_replicas.py derives it from their fetches, and it stands still below `min.insync.replicas`.
-   While a flush is *required*, the leader's own copy counts only as far as it is flushed. flush_rule.py says when that is.
+2. A record is committed when it is below the high watermark. The leader's own copy counts only as far as it is flushed,
+   or up to its log end offset if no flush is *required* (flush_rule.py). That is the high watermark of an only replica.
+   With followers, in_sync_replicas.py also limits it to their fetches, and stops it below `min.insync.replicas`.
    By default, every leader flushes before it commits, so a committed record is on all ISR members and on one disk.
 3. A produce request with `acks=all` is acknowledged only when its records are committed. The same holds for `acks=1` while
    the leader is in doubt or yields (yielding.py), because another leader may be overwriting these offsets. Otherwise
