@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Protocol
 
 if TYPE_CHECKING:
+    from pykbroker.api.security.authentication import AuthenticationObserver
     from pykbroker.api.security.client_authorizer import ClientAuthorizer
     from pykbroker.base.machine.clock import Clock
     from pykbroker.base.machine.world import World
@@ -108,4 +109,6 @@ class Services(Protocol):
     # Notifications from handlers.
 
     def on_controller_reported(self, client: Connection, correlation_id: int, controller_id: int) -> None: ...
+    @property
+    def on_failed_authentication(self) -> AuthenticationObserver | None: ...
     def follower_caught_up(self, partition: Partition) -> None: ...

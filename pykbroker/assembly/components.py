@@ -66,6 +66,7 @@ from zk.data import KeeperState
 from zk.database import Database
 
 if TYPE_CHECKING:
+    from pykbroker.api.security.authentication import AuthenticationObserver
     from pykbroker.api.security.client_authorizer import ClientAuthorizer
     from pykbroker.base.machine.network import ListeningSocket
     from pykbroker.config.broker import BrokerConfig
@@ -103,6 +104,7 @@ class BrokerComponents(ABC):
 
     poller: Poller  # Set by `accept_clients`.
     dispatcher: Dispatcher  # So is this.
+    on_failed_authentication: AuthenticationObserver | None = None  # Set by the test API.
     _coordinator_nursery: trio.Nursery | None = None  # Set by `start_coordinators`.
     _has_recovered_logs = False  # Set by `load_coordinators`.
 

@@ -253,6 +253,7 @@ class Broker(DataApi):
 
     def _prepare(self, server: Server) -> None:
         self._consumers.allow_creation(server)
+        server.on_failed_authentication = self.faults.record_failed_authentication
         server.controller.topics.first_leader_epochs = self._first_leader_epochs
         server.metadata.subscribe(self._note_deletions)
         if server.races is not None:

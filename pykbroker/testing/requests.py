@@ -7,6 +7,7 @@ from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import asdict, dataclass
 from difflib import get_close_matches
+from itertools import islice
 from typing import Any
 
 from pykbroker.api.security import named_resources
@@ -17,10 +18,13 @@ from pykbroker.testing.arguments import check_type
 from pykbroker.testing.filter_fields import explain_mismatch
 from pykbroker.testing.hosting.loop import blocked_loop_hint
 from pykbroker.testing.mistakes import warn
+from pykbroker.testing.request_failures import Failure, failures_in
+from wire.contents import errors_in
 
 APIS = frozenset(api.name for api in SERVED)
 SERVED_BY_NAME = {api.name: api for api in SERVED}
 MAX_REQUESTS = 10_000
+MAX_FAILURES = 10  # per request
 MAX_BYTES = 64 * 1024 * 1024
 TYPICAL_REQUEST_BYTES = 2 * 1024  # The approximate size of the objects of a request.
 LARGE_REQUEST_BYTES = 1024 * 1024  # The estimate for a large request.
@@ -96,6 +100,7 @@ class Request:
 
     __slots__ = (
         "_body",
+        "_failures",
         "_missing_topics",
         "_names",
         "api",
@@ -127,9 +132,35 @@ class Request:
         self._body = body
         self.faults: tuple[str, ...] = ()
         self.errors: tuple[str, ...] = ()
+        self._failures: tuple[Failure, ...] = ()
         self.size = size
         self._names = names
         self._missing_topics: Sequence[str] = ()
+
+    @property
+    def failures(self) -> tuple[Failure, ...]:
+        """The first errors of the response, each with its resource and the broker's message.
+
+        :meta private:
+        """
+        return self._failures
+
+    def record_errors(self, response: Any) -> None:
+        """Set `errors` and `failures` from the response.
+
+        :meta private:
+        """
+        if errors := errors_in(response):
+            self._failures = tuple(islice(failures_in(response, self._names), MAX_FAILURES))
+            self.errors = tuple(dict.fromkeys(errors))
+
+    def record_rejection(self, error: str, reason: str) -> None:
+        """Set `errors` and `failures` for a request that has failed as a whole.
+
+        :meta private:
+        """
+        self._failures = (Failure("", error, reason),)
+        self.errors = (error,)
 
     @property
     def missing_topics(self) -> Sequence[str]:
@@ -197,6 +228,7 @@ class Requests:
     """The recent requests of clients, oldest first: `broker.requests`. It supports iteration, indexing and `len`.
 
     It holds at most 10,000 requests and about 64 MiB.
+    Of a SASL exchange, it has only a request that fails, with an empty body.
     """
 
     def __init__(self) -> None:

@@ -38,5 +38,4 @@ def build_response(appender: Appender) -> ProduceResponse | None:
 def record_failures(appender: Appender) -> None:
     """Add the errors to a test broker's request log, which otherwise takes them from the response."""
     if appender.ctx.recorded is not None:
-        names = [ErrorCode(row.error_code).name for _, row in appender.failures]
-        appender.ctx.recorded.errors = tuple(dict.fromkeys(names))
+        appender.ctx.recorded.record_errors(ProduceResponse(responses=appender.topics))

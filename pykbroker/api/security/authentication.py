@@ -57,6 +57,9 @@ LENGTH = struct.Struct(">i")
 MAX_LOGGED_USER_LENGTH = 100  # for user names in log lines
 MIN_REAUTH_INTERVAL_MS = 1000  # between two re-authentications of one connection
 
+AuthenticationObserver = Callable[[Context, str, ErrorCode, str], None]
+"""Receives the context and the API name of a request that has ended an authentication, the error, and the logged reason."""
+
 
 class AuthenticationState:
     """The progress of one connection's authentication.
@@ -132,6 +135,10 @@ class SaslServerAuthenticator:
         try:
             message, _ = await self._evaluate(connection, state, data)
         except SaslAuthenticationError:
+            if connection.context is not None:
+                self._report_failure(
+                    connection.context, state, "SaslHandshake", ErrorCode.SASL_AUTHENTICATION_FAILED
+                )
             return None  # this protocol reports a failure only by closing the connection
         return None if message is None else [LENGTH.pack(len(message)), message]
 
@@ -188,10 +195,15 @@ class SaslServerAuthenticator:
         if state.exchange is None:
             listener = self._mechanisms.listener
             protocol = listener_protocol(self._broker.config, listener)
-            raise ProtocolError(
-                f"{state.failure}; a client of listener {listener} needs security.protocol={protocol}"
-            )
+            state.failure += f"; a client of listener {listener} needs security.protocol={protocol}"
+        self._report_failure(ctx, state, api, ErrorCode.ILLEGAL_SASL_STATE)
+        if state.exchange is None:
+            raise ProtocolError(state.failure)
         raise ApiError(ErrorCode.ILLEGAL_SASL_STATE)
+
+    def _report_failure(self, ctx: Context, state: AuthenticationState, api: str, error: ErrorCode) -> None:
+        if (observe := self._broker.on_failed_authentication) is not None:
+            observe(ctx, api, error, state.failure or "")
 
     @eager
     async def _api_versions(
@@ -215,6 +227,7 @@ class SaslServerAuthenticator:
         state = self._state_of(ctx)
         if state.exchange is not None:
             state.failure = "it sent SaslHandshake twice"
+            self._report_failure(ctx, state, "SaslHandshake", ErrorCode.ILLEGAL_SASL_STATE)
             return SaslHandshakeResponse(error_code=ErrorCode.ILLEGAL_SASL_STATE)
         enabled = self._mechanisms.names
         mechanism = request.mechanism
@@ -224,6 +237,7 @@ class SaslServerAuthenticator:
                 f" {self._mechanisms.listener}; a client needs sasl.mechanism={' or '.join(enabled)} there"
             )
             code = ErrorCode.UNSUPPORTED_SASL_MECHANISM
+            self._report_failure(ctx, state, "SaslHandshake", code)
             return SaslHandshakeResponse(error_code=code, mechanisms=enabled)
         self._select(ctx.connection, state, mechanism, is_raw=ctx.version == 0)
         return SaslHandshakeResponse(mechanisms=enabled)
@@ -237,6 +251,7 @@ class SaslServerAuthenticator:
         except SaslAuthenticationError as error:
             # Send only the reason, because clients prefix it with "Authentication failed".
             code = ErrorCode.SASL_AUTHENTICATION_FAILED
+            self._report_failure(ctx, state, "SaslAuthenticate", code)
             return SaslAuthenticateResponse(error_code=code, error_message=str(error))
         return SaslAuthenticateResponse(auth_bytes=message or b"", session_lifetime_ms=lifetime_ms)
 

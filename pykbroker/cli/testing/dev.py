@@ -29,12 +29,13 @@ from pykbroker.cli.common.server_options import (
 from pykbroker.cli.testing.records_options import RecordsOptions
 from pykbroker.errors import StartError
 from pykbroker.testing.broker import HOST
-from pykbroker.testing.control_port.dev import ConsoleAccess, DevPlan, run
+from pykbroker.testing.control_port.dev import DevPlan, run
 from pykbroker.tools.console.listener import DEFAULT_PORT, ConsoleListener
 
 if TYPE_CHECKING:
     from pykbroker.testing.broker import Broker
     from pykbroker.testing.control_port.broker_pool import BrokerPool
+    from pykbroker.testing.control_port.console_access import ConsoleAccess
     from pykbroker.tools.console.routes import ConsoleApi
 
 PORT = integer_range(0, 65535)

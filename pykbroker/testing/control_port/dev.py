@@ -27,6 +27,7 @@ from pykbroker.config.loading import load
 from pykbroker.config.paths import DataPaths, from_data_dir
 from pykbroker.errors import ConfigError
 from pykbroker.testing.broker import HOST, Broker
+from pykbroker.testing.control_port.console_access import ConsoleAccess, own_access
 from pykbroker.testing.control_port.control import ControlPort
 from pykbroker.testing.kerberos_option import kerberos_security, write_client_files
 from pykbroker.testing.security import Security
@@ -38,7 +39,7 @@ if TYPE_CHECKING:
     from pykbroker.testing.control_port.broker_pool import BrokerPool
     from pykbroker.testing.data.startup_data import StartupData
 
-    OpenConsole = Callable[[Broker, BrokerPool | None, "ConsoleAccess"], str]
+    OpenConsole = Callable[[Broker, BrokerPool | None, ConsoleAccess], str]
 
 logger = get_logger(__name__)
 
@@ -96,14 +97,6 @@ class DevPlan(NamedTuple):
     kerberos: str | None = None
     records: Sequence[str] = ()
     record_form: RecordForm = RecordForm()
-
-
-class ConsoleAccess(NamedTuple):
-    """How the web console connects. It calls the functions at its first request."""
-
-    bootstrap_servers: str
-    client_settings: Callable[[], Mapping[str, str]]
-    registry_url: Callable[[], str | None]
 
 
 def read_environment(env_files: Sequence[str], ignored: Collection[str] = ()) -> dict[str, str]:
@@ -255,6 +248,15 @@ def _start_broker(
     )
 
 
+def _console_access(broker: Broker, security: Security) -> ConsoleAccess | None:
+    def registry_url() -> str | None:
+        return broker.schema_registry_url if broker.has_schema_registry else None
+
+    if security.uses_kerberos or broker.listeners[0].protocol == "PLAINTEXT":
+        return ConsoleAccess(broker.bootstrap_servers, lambda: broker.client_settings("java"), registry_url)
+    return own_access(broker, registry_url)
+
+
 def read_records_option(values: Sequence[str], form: RecordForm) -> StartupData | None:
     """Read the files of --records, if there are any. Raise StartError."""
     if not values:
@@ -316,12 +318,9 @@ def run(plan: DevPlan, open_console: OpenConsole) -> int:
         line = f"pykbroker is ready on {broker.bootstrap_servers}; data in {location}"
         if [each.name for each in broker.listeners] != ["PLAINTEXT"]:
             line += f"; listeners {', '.join(map(str, broker.listeners))}"
-        access = ConsoleAccess(
-            broker.bootstrap_servers,
-            client_settings=lambda: broker.client_settings("java"),
-            registry_url=lambda: broker.schema_registry_url if broker.has_schema_registry else None,
-        )
-        line += f"; console in the browser at {open_console(broker, pool, access)}{endpoints}"
+        if (access := _console_access(broker, security)) is not None:
+            line += f"; console in the browser at {open_console(broker, pool, access)}"
+        line += endpoints
         gc.freeze()
         gc.enable()
         print_status(line)

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import random
 import threading
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from copy import copy
 from functools import partial
@@ -32,13 +32,14 @@ from pykbroker.testing.filter_fields import explain_mismatch
 from pykbroker.testing.mistakes import OPTIONAL_HINT, FinalChecks
 from pykbroker.testing.requests import (
     LARGE_REQUEST_BYTES,
+    SERVED_BY_NAME,
     TYPICAL_REQUEST_BYTES,
     Request,
     Requests,
     make_filter,
 )
 from pykbroker.testing.topic_names import TopicNameVersions
-from wire.contents import errors_in
+from wire.errors import ErrorCode
 
 NO_MATCH = "no request of a client matched it, and methods such as produce() send no requests"
 NO_EFFECT_REASONS = {
@@ -335,19 +336,7 @@ class Faults(BrokerFaults):
         handle = bound.handle
         name = bound.api.name
 
-        def record(ctx: Context, body: Any) -> None:
-            if ctx.client_id == OBSERVER_CLIENT_ID:
-                return
-            broker = ctx.broker
-            size = ctx.request_bytes + (LARGE_REQUEST_BYTES if ctx.is_large else TYPICAL_REQUEST_BYTES)
-            at_ms = broker.clock.now_ms()
-            names = self._topic_names.view_of(broker.metadata.image.topic_names)
-            ctx.recorded = Request(
-                name, ctx.version, ctx.client_id, ctx.connection.peer, at_ms, body, names, size
-            )
-            self._requests.add(ctx.recorded)
-            if self.of_cluster is not None and not ctx.recorded.is_from_broker:
-                self.of_cluster._requests.add(ctx.recorded)
+        record = partial(self._record, name)
 
         def diverts(ctx: Context) -> bool:
             faults = self._faults_of(ctx)
@@ -372,6 +361,29 @@ class Faults(BrokerFaults):
             return ctx.run_in_task(call_next, request)
 
         return Hooks(handle_with_faults, diverts, record, record_errors)
+
+    def _record(self, api: str, ctx: Context, body: Any) -> None:
+        if ctx.client_id == OBSERVER_CLIENT_ID:
+            return
+        broker = ctx.broker
+        size = ctx.request_bytes + (LARGE_REQUEST_BYTES if ctx.is_large else TYPICAL_REQUEST_BYTES)
+        at_ms = broker.clock.now_ms()
+        names = self._topic_names.view_of(broker.metadata.image.topic_names)
+        ctx.recorded = Request(api, ctx.version, ctx.client_id, ctx.connection.peer, at_ms, body, names, size)
+        self._requests.add(ctx.recorded)
+        if self.of_cluster is not None and not ctx.recorded.is_from_broker:
+            self.of_cluster._requests.add(ctx.recorded)
+
+    def record_failed_authentication(self, ctx: Context, api: str, error: ErrorCode, reason: str) -> None:
+        """Record the request that has ended an authentication. Its body stays empty, because it may hold a password.
+
+        :meta private:
+        """
+        request_class, _ = SERVED_BY_NAME[api].messages()
+        self._record(api, ctx, request_class())
+        recorded, ctx.recorded = ctx.recorded, None
+        if recorded is not None:
+            recorded.record_rejection(error.name, reason)
 
     def _faults_of(self, ctx: Context) -> tuple[Fault, ...]:
         """Return the request faults that a client is subject to."""
@@ -400,11 +412,9 @@ def copy_produce(request: Any) -> Any:
 
 def record_errors(ctx: Context, _request: object, response: ResponseBody) -> None:
     recorded, ctx.recorded = ctx.recorded, None
-    if recorded is not None and response is not None:
-        errors = response.errors if type(response) is Encoded else errors_in(response)
-        if errors:
-            recorded.errors = unique(errors)
-
-
-def unique(names: Iterable[str]) -> tuple[str, ...]:
-    return tuple(dict.fromkeys(names))
+    if recorded is None or response is None:
+        return
+    if type(response) is not Encoded:
+        recorded.record_errors(response)
+    elif response.errors:
+        recorded.errors = tuple(response.errors)

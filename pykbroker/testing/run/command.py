@@ -20,9 +20,9 @@ from pykbroker.config.paths import from_data_dir
 from pykbroker.errors import ExitCode, StartError
 from pykbroker.races.catalog import explain
 from pykbroker.testing.cluster import inter_broker_settings
+from pykbroker.testing.control_port.console_access import own_access
 from pykbroker.testing.control_port.control import ControlPort
 from pykbroker.testing.control_port.dev import (
-    ConsoleAccess,
     load_settings,
     read_environment,
     read_records_option,
@@ -141,9 +141,10 @@ def run(plan: RunPlan) -> int:
             control = cleanup.enter_context(_open_control(stack, first_broker, plan.control))
             variables[CONTROL_VARIABLE] = control.url
         if plan.open_console is not None:
-            access = _console_access(first_broker, variables.get(REGISTRY_VARIABLE))
-            url = plan.open_console(first_broker, control.pool if control else None, access)
-            stack.addresses.append(("console", url))
+            access = own_access(first_broker, lambda: variables.get(REGISTRY_VARIABLE))
+            if access is not None:
+                url = plan.open_console(first_broker, control.pool if control else None, access)
+                stack.addresses.append(("console", url))
         for broker in stack.brokers.values():
             broker.reset_races()
         gc.freeze()
@@ -282,13 +283,6 @@ def _compose_plan(plan: RunPlan) -> Plan:
             f"{plan.compose_files[0]} has no Kafka or Redpanda broker to start{hint}", ExitCode.CONFIG
         )
     return compose
-
-
-def _console_access(broker: StackBroker, registry_url: str | None) -> ConsoleAccess:
-    """The console has the broker's own credentials, as the setup commands do."""
-    port, settings = broker.own_client_settings() or (broker.listeners[0].port, {})
-    host = "localhost" if settings.get("security.protocol", "").endswith("SSL") else HOST
-    return ConsoleAccess(f"{host}:{port}", lambda: settings, lambda: registry_url)
 
 
 def _open_control(stack: Stack, first_broker: StackBroker, port: int) -> ControlPort:

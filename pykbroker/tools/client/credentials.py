@@ -12,7 +12,7 @@ from pykbroker.core.security.scram import make_salt, salted_password
 from pykbroker.core.security.scram_limits import MECHANISM_IDS, WARNING_PREFIX
 from pykbroker.errors import ExitCode
 from pykbroker.tools.client.cluster import Cluster
-from pykbroker.tools.client.errors import CommandError, print_notice
+from pykbroker.tools.client.errors import CommandError, broker_error, print_notice
 from wire.errors import ErrorCode
 from wire.messages.alter_user_scram_credentials import (
     AlterUserScramCredentialsRequest,
@@ -64,7 +64,9 @@ def describe_credentials(cluster: Cluster, *names: str) -> dict[str, dict[str, i
     request = DescribeUserScramCredentialsRequest(users=[UserName(name=name) for name in names])
     response = cluster.send(request)
     if response.error_code:
-        raise CommandError(response.error_message or f"error {response.error_code}", ExitCode.NOPERM)
+        error = broker_error(response.error_code, response.error_message, "cannot list users")
+        error.exit_code = ExitCode.NOPERM
+        raise error
     return {
         row.user: {MECHANISM_IDS[each.mechanism]: each.iterations for each in row.credential_infos}
         for row in sorted(response.results, key=lambda row: row.user)
@@ -91,6 +93,8 @@ def alter_credentials(cluster: Cluster, request: AlterUserScramCredentialsReques
 
     for row in response.results:
         if row.error_code:
-            raise CommandError(row.error_message or f"error {row.error_code}")
+            if row.error_message and row.error_code != ErrorCode.CLUSTER_AUTHORIZATION_FAILED:
+                raise CommandError(row.error_message)
+            raise broker_error(row.error_code, row.error_message, f"user {row.user}", "ALTER")
         if row.error_message and row.error_message.startswith(WARNING_PREFIX):
             print_notice(row.error_message)

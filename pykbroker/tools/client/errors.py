@@ -94,6 +94,8 @@ def broker_error(code: int, message: str | None, subject: str, needs: str = "DES
         needs: The ACL operation that the request requires.
     """
     known = error_of(code)
+    if known in PROTECTED_RESOURCES and (message or "").startswith("Request "):
+        message = None  # Apache Kafka sends a dump of its Java object for the request.
     reason = (message or known.meaning).strip().rstrip(".")
     hint = HINTS.get(known)
     if known in PROTECTED_RESOURCES:

@@ -9,7 +9,7 @@ from pykbroker.base.text.times import EXAMPLE, parse_time
 from pykbroker.base.web.web_server import HttpError
 from pykbroker.tools.client.cluster import Cluster
 from pykbroker.tools.client.config_requests import TOPIC, alter_configs, describe_configs
-from pykbroker.tools.client.errors import broker_error, require_success
+from pykbroker.tools.client.errors import CommandError, broker_error, require_success
 from pykbroker.tools.client.group_descriptions import delete_group, describe_group, require_inactive
 from pykbroker.tools.client.group_offsets import current_offsets, set_offsets
 from pykbroker.tools.client.offset_reset import plan_reset
@@ -20,9 +20,16 @@ from pykbroker.tools.client.topic_requests import DELETION_WARNINGS, create_topi
 from pykbroker.tools.console.params import Params
 from pykbroker.tools.console.pending_changes import Change
 from pykbroker.tools.console.topic_defaults import default_value
+from wire.errors import ErrorCode
 
 MAX_INT16 = 2**15 - 1
 MAX_INT32 = 2**31 - 1
+ACTIVE_GROUP_ERRORS = (
+    ErrorCode.UNKNOWN_MEMBER_ID,
+    ErrorCode.REBALANCE_IN_PROGRESS,
+    ErrorCode.ILLEGAL_GENERATION,
+    ErrorCode.NON_EMPTY_GROUP,
+)
 
 
 def plan_topic_creation(cluster: Cluster, params: Params) -> Change:
@@ -108,6 +115,14 @@ def plan_group_reset(cluster: Cluster, params: Params) -> Change:
     steps = plan_reset(cluster, name, target, [topic] if topic else [])
     offsets = {step.topic_partition: step.new for step in steps}
 
+    def apply(cluster: Cluster) -> None:
+        try:
+            set_offsets(cluster, name, offsets)
+        except CommandError as error:
+            if error.code in ACTIVE_GROUP_ERRORS and not error.may_have_been_applied:
+                require_inactive(describe_group(cluster, name), "a consumer has joined since the preview")
+            raise
+
     is_time = target.offset is None and target.time is not None and target.time >= 0
     rows = [
         {
@@ -120,7 +135,7 @@ def plan_group_reset(cluster: Cluster, params: Params) -> Change:
     ]
     return Change(
         {"time_ms": target.time if is_time else None, "rows": rows},
-        partial(set_offsets, name=name, offsets=offsets),
+        apply,
         require_topics(cluster, {topic for topic, _ in offsets}),
     )
 

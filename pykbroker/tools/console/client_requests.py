@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 from typing import TYPE_CHECKING, Any
 
+from pykbroker.config.broker import base_setting
 from pykbroker.tools.client.errors import NotFound
 from pykbroker.tools.console.params import Params
 from wire.contents import json_default
@@ -15,6 +16,8 @@ if TYPE_CHECKING:
 MAX_REQUESTS = 200  # per response
 MAX_NAMES = 5
 MAX_BODY_LENGTH = 64 * 1024  # characters
+HIDDEN = "(hidden)"
+SECRET_FIELDS = frozenset({"auth_bytes", "hmac", "salted_password"})
 POLLING_APIS = frozenset({"Fetch", "Heartbeat", "ConsumerGroupHeartbeat"})
 """The APIs that idle consumers call continuously."""
 
@@ -37,6 +40,7 @@ def matches(request: LoggedRequest, search: str) -> bool:
     """Return whether any text that the list shows of a request contains `search`, which is in lower case."""
     client = request.client_id or request.peer
     texts = [request.api, client, *request.topics, *request.groups, *request.faults, *request.errors]
+    texts += [text for failure in request.failures for text in failure]
     return any(search in text.lower() for text in texts)
 
 
@@ -52,6 +56,7 @@ def request_row(number: int, request: LoggedRequest) -> dict[str, Any]:
         "groups": request.groups[:MAX_NAMES],
         "faults": request.faults,
         "errors": request.errors,
+        "failures": request.failures,
     }
 
 
@@ -61,5 +66,17 @@ def show_request(requests: RequestLog, params: Params) -> Any:
     request = next((request for each, request in requests.numbered() if each == number), None)
     if request is None:
         raise NotFound("this request is no longer in the request log, which keeps only the latest")
-    body = json.dumps(request.body, default=json_default, indent=2)
+    body = json.dumps(request.body, default=json_without_secrets, indent=2)
     return request_row(number, request) | {"body": body[:MAX_BODY_LENGTH], "size": len(body)}
+
+
+def json_without_secrets(value: Any) -> Any:
+    """Convert a part of a request as `json_default` does, but hide credentials and the values of sensitive settings."""
+    fields = json_default(value)
+    if not isinstance(fields, dict):
+        return fields
+    secrets = [*SECRET_FIELDS & fields.keys()]
+    setting = base_setting(fields["name"]) if fields.keys() >= {"name", "value"} else None
+    if setting is not None and setting.sensitive:
+        secrets.append("value")
+    return fields | dict.fromkeys(secrets, HIDDEN)

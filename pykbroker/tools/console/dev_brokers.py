@@ -22,6 +22,10 @@ class LoggedRequest(Protocol):
     errors: tuple[str, ...]
 
     @property
+    def failures(self) -> Sequence[tuple[str, str, str]]:
+        """The resource, the name and the message of each of the first errors."""
+
+    @property
     def topics(self) -> list[str]: ...
 
     @property

@@ -139,11 +139,12 @@ def complete_total(lags: Iterable[int | None]) -> int | None:
 
 
 def lag_summary(partitions: Sequence[PartitionLag]) -> dict[str, Any]:
-    """Return the total lag and the highest age, and why they are unknown."""
+    """Return the total lag and the highest age, why they are unknown, and how many partitions have a negative lag."""
     return {
         "lag": complete_total(each.lag for each in partitions),
         "age_seconds": to_seconds(oldest_age_ms(partitions)) if partitions else None,
         "unknown_because": age_problem(partitions),
+        "after_end": sum(each.is_after_end for each in partitions),
     }
 
 

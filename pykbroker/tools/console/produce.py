@@ -12,9 +12,10 @@ from pykbroker.base.machine.clock import SystemClock
 from pykbroker.base.web.web_server import HttpError
 from pykbroker.core.cluster.topics import is_internal
 from pykbroker.tools.client.cluster import Cluster
+from pykbroker.tools.client.errors import CommandError
 from pykbroker.tools.client.key_placement import infer_placement
 from pykbroker.tools.client.partitioner import CRC32, partition_for_key
-from pykbroker.tools.client.record_writer import RecordWriter
+from pykbroker.tools.client.record_writer import MAY_BE_STORED, RecordWriter
 from pykbroker.tools.client.target_topic import TargetTopic
 from pykbroker.tools.client.topic_lookup import require_topics, select_partitions
 from pykbroker.tools.console.chunk_reader import AbortedRecord
@@ -58,7 +59,11 @@ def plan_record(cluster: Cluster, params: Params) -> Change:
 
     def apply(cluster: Cluster) -> None:
         record = Record(0, SystemClock().now_ms(), key, value, headers)
-        RecordWriter(cluster, name).write_records(partition, [record])
+        try:
+            RecordWriter(cluster, name).write_records(partition, [record])
+        except CommandError as error:
+            error.args = (str(error).replace(MAY_BE_STORED, "the record may have been written"),)
+            raise
 
     warnings = [*schema_warnings(built, original)]
     if isinstance(original.record, AbortedRecord):

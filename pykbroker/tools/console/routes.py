@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Mapping
 from copy import copy
 from typing import TYPE_CHECKING, Any, NamedTuple
@@ -34,6 +35,9 @@ if TYPE_CHECKING:
     from pykbroker.tools.registry.values.client import RegistryClient
 
 Handler = Callable[[Cluster, Params], Any]
+
+COMMAND_CONFIG_ADVICE = re.compile(r"(?:, or [^;,]*|; [^;,]*|; if [^;]*| \([^;(]*)--command-config[^;]*")
+"""The clause of an error message that advises an option which `pykbroker dev` lacks."""
 
 GET_ROUTES: Mapping[str, Handler] = {
     "cluster": brokers.show_cluster,
@@ -85,6 +89,15 @@ class ConsoleApi(NamedTuple):
     schemas: RegistryClient | None = None
 
     def handle(self, method: str, name: str, values: Mapping[str, Any]) -> Any:
+        try:
+            return self._dispatch(method, name, values)
+        except StartError as error:
+            is_in_dev = self.requests is not None
+            if is_in_dev:
+                error.args = (COMMAND_CONFIG_ADVICE.sub("", str(error)),)
+            raise
+
+    def _dispatch(self, method: str, name: str, values: Mapping[str, Any]) -> Any:
         registry = copy(self.schemas)
         if registry is not None:
             registry.forget_schemas()  # The registry may have been emptied since the previous request.

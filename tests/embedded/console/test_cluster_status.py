@@ -5,10 +5,13 @@ import threading
 from contextlib import contextmanager
 
 import pytest
+from confluent_kafka import Consumer
 
+from pykbroker.config.jaas import PLAIN_MODULE, SCRAM_MODULE
 from pykbroker.core.security.acls import ALL, ALLOW, AclEntry, ResourcePattern
 from pykbroker.core.security.operations import ResourceType
 from pykbroker.testing import Broker, Cluster
+from pykbroker.tools.client import record_writer
 from pykbroker.tools.client.acl_requests import Acl, create_acls
 from pykbroker.tools.client.cluster import Cluster as Client
 from pykbroker.tools.client.errors import BrokerUnavailable
@@ -18,14 +21,26 @@ from pykbroker.tools.console import broker_monitor, client_requests
 from pykbroker.tools.console.access import matching_acls
 from pykbroker.tools.console.broker_monitor import BrokerMonitor
 from pykbroker.tools.console.brokers import role_of
-from pykbroker.tools.console.client_pool import ClientPool
+from pykbroker.tools.console.client_pool import PING_POLICY, ClientPool, MonitoredCluster
 from pykbroker.tools.console.listener import ConsoleListener
+from pykbroker.tools.console.params import Params
 from pykbroker.tools.console.routes import ConsoleApi
 from pykbroker.tools.registry.values.client import RegistryClient
 from tests.support.chromium import PATH
+from tests.support.console_page import wait_for_texts
 from tests.support.json_http import call_api
 from tests.support.waiting import DEADLINE_S, eventually
+from wire.errors import ErrorCode
+from wire.messages.describe_acls import DescribeAclsResponse
+from wire.messages.describe_user_scram_credentials import DescribeUserScramCredentialsResponse
+from wire.messages.incremental_alter_configs import (
+    AlterableConfig,
+    AlterConfigsResource,
+    IncrementalAlterConfigsRequest,
+)
 from wire.messages.produce import PartitionProduceData, ProduceRequest, TopicProduceData
+from wire.messages.sasl_authenticate import SaslAuthenticateRequest
+from wire.records.record import Record, build_batch
 
 # The metadata never learns of a hung broker.
 PATIENT = {"zookeeper.session.timeout.ms": 600_000, "replica.lag.time.max.ms": 600_000}
@@ -173,6 +188,21 @@ def test_groups_of_a_hung_coordinator_are_reported_as_missing(cluster, page):
             show(page, site, "#/topics/orders/partitions", "(no response)")
 
 
+def test_record_that_its_followers_did_not_acknowledge_may_have_been_written(monkeypatch):
+    monkeypatch.setattr(record_writer, "REQUEST_TIMEOUT_MS", 1)
+    with Cluster(2, PATIENT) as cluster:
+        cluster.create_topic("orders")
+        leader = cluster.leader("orders")
+        (follower,) = (each for each in cluster.brokers if each is not leader)
+        with console_of(leader.bootstrap_servers) as site:
+            _, preview = call_api(site, "/api/produce", {"topic": "orders", "value": "a"})
+            monkeypatch.setattr(record_writer, "request_producer", lambda _cluster: None)
+            with hung(follower):
+                _, result = call_api(site, "/api/apply", {"change": preview["change"]})
+        assert "the record may have been written, so check that before you repeat it" in result["error"]
+        assert [each.value for each in cluster.records("orders", count=1)] == [b"a"]
+
+
 def test_lag_and_its_chart_do_not_fall_with_an_offline_partition(page):
     with (
         Cluster(2, {"offsets.topic.num.partitions": 1}) as cluster,
@@ -290,6 +320,109 @@ def test_user_without_permissions_is_not_told_that_all_is_well(page, secured):
         assert "in sync" not in show(page, site, "#/brokers", "Unknown: no topic is visible")
 
 
+@pytest.mark.parametrize(
+    ("route", "response_class", "message"),
+    [
+        ("users", DescribeUserScramCredentialsResponse, None),
+        (
+            "acls",
+            DescribeAclsResponse,
+            "Request Request(processor=0, session=Session@1f) needs DESCRIBE permission.",
+        ),
+    ],
+)
+def test_denial_by_apache_kafka_is_explained_without_options_that_dev_lacks(
+    console, monkeypatch, route, response_class, message
+):
+    denial = response_class(error_code=ErrorCode.CLUSTER_AUTHORIZATION_FAILED, error_message=message)
+    monkeypatch.setattr(MonitoredCluster, "send", lambda *_arguments, **_options: denial)
+    error = call_api(console, f"/api/{route}")[1]["error"]
+    assert error.endswith(
+        "the user needs the DESCRIBE permission on the cluster; grant it with `pykbroker acl allow`"
+    )
+    assert "Session" not in error
+
+
+@pytest.mark.parametrize(
+    ("changed", "api", "error", "reason"),
+    [
+        ({}, "SaslAuthenticate", "SASL_AUTHENTICATION_FAILED", "as 'guest' failed"),
+        (
+            {"sasl.mechanism": "SCRAM-SHA-256"},
+            "SaslHandshake",
+            "UNSUPPORTED_SASL_MECHANISM",
+            "sasl.mechanism=PLAIN",
+        ),
+        (
+            {"security.protocol": "PLAINTEXT"},
+            "Metadata",
+            "ILLEGAL_SASL_STATE",
+            "security.protocol=SASL_PLAINTEXT",
+        ),
+    ],
+)
+def test_failed_authentication_is_listed_without_its_password(secured, changed, api, error, reason):
+    secured.requests.clear()
+    values = settings_of(secured, "guest").values | changed
+    module = PLAIN_MODULE if values["sasl.mechanism"] == "PLAIN" else SCRAM_MODULE
+    values["sasl.jaas.config"] = f'{module} required username="guest" password="misspelled";'
+    with (
+        pytest.raises(BrokerUnavailable),
+        Client.bootstrap(secured.bootstrap_servers, ClientSettings(values), policy=PING_POLICY) as client,
+    ):
+        client.nodes()
+
+    row = client_requests.list_requests(secured.requests, Params({"search": error}, None))["rows"][0]
+    assert (row["api"], row["errors"]) == (api, (error,))
+    assert reason in row["failures"][0].message
+    shown = str(client_requests.show_request(secured.requests, Params({"number": row["number"]}, None)))
+    assert "misspelled" not in shown
+    assert b"misspelled".hex() not in shown
+
+
+def test_request_log_hides_credentials(console, broker):
+    setting = AlterableConfig(name="ssl.key.password", value="hunter2")
+    resource = AlterConfigsResource(resource_type=4, resource_name="0", configs=[setting])
+    with Client.bootstrap(broker.bootstrap_servers, None) as client:
+        client.send(IncrementalAlterConfigsRequest(resources=[resource], validate_only=True))
+        client.send(SaslAuthenticateRequest(auth_bytes=b"hunter2"))
+    for row in get(console, "requests")["rows"][:2]:
+        assert '"(hidden)"' in get(console, f"request?number={row['number']}")["body"]
+
+
+def test_request_shows_the_partition_that_failed_and_the_brokers_message(page, console, broker):
+    for name in "orders", "refunds":
+        broker.create_topic(name, 1, {"max.message.bytes": 100 if name == "refunds" else 1000})
+    partition = PartitionProduceData(
+        index=0, records=bytes(build_batch([Record(0, OLD_MS, None, bytes(200))]))
+    )
+    topics = [TopicProduceData(name=name, partition_data=[partition]) for name in ("orders", "refunds")]
+    with Client.bootstrap(broker.bootstrap_servers, None) as client:
+        response = client.send(ProduceRequest(acks=1, topic_data=topics), versions=(9, 12))
+    message = response.responses[1].partition_responses[0].error_message
+    assert "orders-0" not in show(page, console, "#/requests?search=refunds-0", f"refunds-0: {message}")
+    page.run("document.querySelector('.open').click()")
+    wait_for_texts(page, ".details .warn", f"refunds-0: MESSAGE_TOO_LARGE: {message}")
+
+
+def test_negative_lag_is_explained(page, console, broker):
+    broker.produce("orders", "a")
+    commit_offsets(broker, "readers", {0: 5})
+    show(page, console, "#/groups", "Negative lag in 1 partition")
+    show(page, console, "#/groups/readers", "the committed offset is after the end of the log")
+
+
+def test_reset_says_that_a_consumer_has_joined_since_its_preview(console, broker):
+    broker.produce("orders", "a")
+    commit_offsets(broker, "readers", {0: 1})
+    _, preview = call_api(console, "/api/reset-group", {"name": "readers", "to": "earliest"})
+    with Consumer({"bootstrap.servers": broker.bootstrap_servers, "group.id": "readers"}) as consumer:
+        consumer.subscribe(["orders"])
+        eventually(lambda: consumer.poll(0.05) or consumer.assignment())
+        _, result = call_api(console, "/api/apply", {"change": preview["change"]})
+    assert "group readers is active: a consumer has joined since the preview" in result["error"]
+
+
 def test_user_links_to_the_acls_that_apply_to_it(page, secured, run_plain, tmp_path):
     admin = settings_of(secured, "admin")
     with Client.bootstrap(secured.bootstrap_servers, admin) as client:
@@ -312,6 +445,7 @@ def test_user_links_to_the_acls_that_apply_to_it(page, secured, run_plain, tmp_p
         page.run("document.querySelector('tbody a').click()")
         page.wait("document.querySelector('tbody')?.innerText.includes('shared')")
         assert page.run("document.querySelectorAll('tbody tr').length") == 2
+        assert "If this is a super user, no ACL applies" in page.run("document.body.innerText")
 
 
 @pytest.mark.parametrize(
@@ -382,3 +516,4 @@ def test_rejected_produce_without_acks_is_found_by_its_error(console, broker, fa
     error = fault or "UNKNOWN_TOPIC_OR_PARTITION"
     rows = get(console, f"requests?search={error.lower()}")["rows"]
     assert [(row["api"], row["errors"]) for row in rows] == [("Produce", [error])]
+    assert rows[0]["failures"][0][:2] == ["orders-7", error]

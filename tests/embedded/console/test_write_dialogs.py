@@ -139,6 +139,21 @@ def test_failure_is_shown_after_escape_and_after_a_second_press(page, broker, mo
     wait_for_texts(page, "dialog[open] .bad", "shop-eu-0 is not available.")
 
 
+def test_record_may_have_been_written_if_the_response_of_the_console_is_lost(page, broker):
+    broker.create_topic("t")
+    page.run("location.hash = '#/topics/t'")
+    click(page, "Produce record")
+    click(page, "Continue")
+    page.run("""{
+        const send = fetch;
+        window.fetch = (url, options) =>
+            send(url, options).then((response) => (url === 'api/apply' ? Promise.reject() : response));
+    }""")
+    click(page, "Produce")
+    wait_for_text(page, "dialog .bad", "the record may have been written")
+    assert len(broker.records("t")) == 1
+
+
 def test_long_name_fits_into_the_dialog_of_a_deletion(page, broker):
     broker.create_topic("n" * 200)
     page.run(f"location.hash = '#/topics/{'n' * 200}/settings'")

@@ -53,6 +53,7 @@ class SaslListener:
 
     threads: Threads = WorkerThreads()
     telemetry = None
+    on_failed_authentication = None
 
     def __init__(self, **settings: str) -> None:
         self.config = BrokerConfig(

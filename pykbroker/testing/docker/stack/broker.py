@@ -39,7 +39,7 @@ class StackBroker(LaunchedBroker):
 
     @property
     def has_rejected_clients(self) -> bool:
-        """Whether a client has failed to authenticate. Its requests are not recorded."""
+        """Whether a client has failed to authenticate."""
         return any(listener.failed_authentications for listener in self._server.ports.listeners)
 
     @property

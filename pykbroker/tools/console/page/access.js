@@ -14,7 +14,14 @@ function head({ path: [, activeTab], values: { user } }) {
   return [
     h("div", { class: "bar" }, h("h1", null, "Access"), searchField(activeTab ? "Search users" : "Search ACLs")),
     h("nav", { class: "tabs", "aria-label": "Access" }, tab("ACLs"), tab("Users", "users")),
-    user && h("p", { class: "quiet" }, `The ACLs of User:${user}, and those of User:*, which apply to every user.`),
+    user &&
+      h(
+        "p",
+        { class: "quiet" },
+        `The ACLs of User:${user}, and those of User:*. `,
+        "If this is a super user, no ACL applies to it, and it has all permissions. ",
+        "Brokers do not reveal super.users, so check their configuration.",
+      ),
   ];
 }
 

@@ -13,11 +13,13 @@ import { h } from "./dom.js";
  * summary(preview): Returns the elements that describe the change.
  * confirmText: Text that the user must type to confirm.
  * action: The title of the button that applies the change.
+ * uncertainty: What to say if the console itself fails while it applies the change.
  * isDangerous(preview): Whether the change destroys something.
  * onApplied(preview): Called after the change.
  */
 export async function openDialog(options) {
   const { title, route, request, summary, confirmText, action, isDangerous, onApplied } = options;
+  const { uncertainty = "the change may have been applied" } = options;
   const dialog = h("dialog", { "aria-label": title, onclose: () => dialog.open || dialog.remove() });
   const show = () => {
     document.body.append(dialog);
@@ -48,7 +50,9 @@ export async function openDialog(options) {
         await applying;
       } catch (error) {
         if (!dialog.open) show(); // The user has pressed Escape meanwhile.
-        throw error;
+        if (error.kind !== "gone" && error.kind !== "bug") throw error;
+        const cause = error.kind === "gone" ? "the console did not respond" : error.message;
+        throw new Error(`${cause}; ${uncertainty}, so check that before you repeat it`);
       }
       close();
       onApplied(preview);

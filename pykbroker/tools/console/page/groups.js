@@ -75,6 +75,7 @@ const groupName = (row) =>
     row.name,
     routeUrl(["groups", row.name]),
     row.trouble && h("div", { class: "warn" }, formatMessage(row.trouble)),
+    row.after_end > 0 && h("div", { class: "warn" }, `Negative lag in ${counted(row.after_end, "partition")}`),
   );
 
 /** The groups that consume a topic. */
@@ -148,6 +149,7 @@ export const group = {
       property("Coordinator", `broker ${data.coordinator}`),
     ),
     data.unknown_because && h("p", { class: "warn" }, formatMessage(`unknown because ${data.unknown_because}`)),
+    data.after_end > 0 && negativeLag(data.after_end),
     h("h2", null, "Lag over time"),
     lagChart(data.lags, values.minutes),
     h("h2", null, "Partitions"),
@@ -177,6 +179,15 @@ export const group = {
       : h("p", { class: "quiet" }, "This group has no active members."),
   ],
 };
+
+const negativeLag = (partitions) =>
+  h(
+    "p",
+    { class: "warn" },
+    `The lag is negative in ${counted(partitions, "partition")}, where the committed offset is after the end of the log. `,
+    "Records were lost, the topic was recreated, or a client committed a wrong offset. ",
+    "Until the offsets are reset, consumers can skip new records. The total counts this lag as 0.",
+  );
 
 const progressRow = (row) =>
   h(

@@ -82,6 +82,7 @@ function recordDialog(title, topic, initial, like, hasSchemas) {
     request,
     summary,
     action: "Produce",
+    uncertainty: "the record may have been written",
     isDangerous: ({ warnings }) => warnings.length > 0,
     onApplied(record) {
       showNotice(`Produced 1 record to ${record.topic}, partition ${record.partition}.`);

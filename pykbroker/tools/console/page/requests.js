@@ -60,7 +60,7 @@ function requestRows(row) {
       cell("api", row.api, h("small", null, ` v${row.version}`)),
       cell("resources", [...row.topics, ...row.groups.map((name) => `group ${name}`)].join(", ")),
       cell("client", row.client ?? row.peer),
-      cell("errors", h("span", { class: "warn" }, [...row.faults, ...row.errors].join(", "))),
+      cell("errors", h("span", { class: "warn" }, [...row.faults, ...row.errors].join(", ")), firstFailure(row)),
     ),
     state &&
       h(
@@ -69,6 +69,14 @@ function requestRows(row) {
         h("td", { colspan: 5 }, details(state)),
       ),
   ];
+}
+
+/** Name the resource of the first error and the broker's message. The opened row has the other errors too. */
+function firstFailure({ failures }) {
+  if (!failures.length) return null;
+  const [resource, , message] = failures[0];
+  const text = [resource, message].filter(Boolean).join(": ");
+  return text && h("div", { title: text }, text, failures.length > 1 && ", and others");
 }
 
 async function toggle(number) {
@@ -88,6 +96,7 @@ function details({ request, error }) {
   if (!request) return h("p", { class: "quiet" }, "Loading…");
   return [
     h("p", { class: "quiet" }, `From ${request.peer}`),
+    request.failures.map((failure) => h("p", { class: "warn" }, failure.filter(Boolean).join(": "))),
     h("pre", { tabindex: "0" }, request.body, request.size > request.body.length && "…"),
   ];
 }

@@ -14,7 +14,7 @@ from pykbroker.base.machine.clock import SystemClock
 from pykbroker.cli.testing.dev import open_console
 from pykbroker.testing import Broker
 from pykbroker.testing.control_port.broker_pool import BrokerPool
-from pykbroker.testing.control_port.dev import ConsoleAccess
+from pykbroker.testing.control_port.console_access import ConsoleAccess
 from pykbroker.tools.client import group_offsets
 from pykbroker.tools.client.cluster import Cluster
 from pykbroker.tools.client.errors import CommandError
@@ -166,6 +166,7 @@ def test_write_routes_change_topics_records_and_groups(console: ConsoleListener,
         "lag": 0,
         "age_seconds": 0,
         "unknown_because": None,
+        "after_end": 0,
     }
     assert [row["name"] for row in call_api(console, "/api/readers?name=new")[1]["rows"]] == ["readers"]
     broker.create_topic("unread")
