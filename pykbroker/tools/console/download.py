@@ -23,7 +23,7 @@ MAX_UNREADABLE = 100  # per piece
 
 def list_lines(cluster: Cluster, params: Params) -> Any:
     """Return the lines for one page of a `RecordQuery`. They are strings, because JavaScript would round large integers."""
-    query = RecordQuery(cluster, params, committed_only=True)
+    query = RecordQuery(cluster, params, is_download=True)
     lines: list[str] = []
     unreadable: list[Any] = []
     size = 0

@@ -3,7 +3,7 @@
 Producers set the timestamps, so these need not grow with the offsets. A broker finds only the first record after a time,
 and records before that time can follow it anywhere in the log. Reading back from the end of a large log would take too long
 for the first page. So a query up to a time has two passes: the first reads back from LOOKAHEAD_OFFSETS after that record,
-and the second reads the rest of the log, its *tail*.
+and the second reads the rest of the log, its *tail*. A download must keep the order of the offsets, so it has one pass.
 """
 
 from __future__ import annotations
@@ -75,8 +75,8 @@ class RecordQuery:
     selects one partition. The query starts at `offset` or at `time_ms`, and continues at the `cursor` of the previous page.
     """
 
-    def __init__(self, cluster: Cluster, params: Params, committed_only: bool = False) -> None:
-        """With `committed_only`, read as a `read_committed` consumer does."""
+    def __init__(self, cluster: Cluster, params: Params, is_download: bool = False) -> None:
+        """A download reads as a `read_committed` consumer does."""
         (topic,) = require_topics(cluster, [params.text("topic")])
         self._topic, self._schemas = topic.name or "", params.schemas
         self._key_view = params.one_of("keys", *KEY_VIEWS)
@@ -95,7 +95,10 @@ class RecordQuery:
         self._is_in_tail = cursor_text.startswith(TAIL_PREFIX)
         self._timestamps = selected_timestamps(target, newest_first)
         self._deferred_offsets = 0
-        if newest_first and self._timestamps is not None:
+        is_up_to_time = newest_first and self._timestamps is not None
+        if is_up_to_time and is_download:
+            ranges = {number: span._replace(target=span.end) for number, span in ranges.items()}
+        elif is_up_to_time:
             ranges = {number: range_of_pass(span, self._is_in_tail) for number, span in ranges.items()}
             self._deferred_offsets = sum(span.end - span.target for span in ranges.values())
 
@@ -109,9 +112,7 @@ class RecordQuery:
             for number in cursor.waiting
         ]
 
-        self._unstable = (
-            end_at_stable_offsets(cluster, self._topic, started + waiting) if committed_only else 0
-        )
+        self._unstable = end_at_stable_offsets(cluster, self._topic, started + waiting) if is_download else 0
         waiting = [scan for scan in waiting if scan.needs_read]
         if newest_first and not started and len(waiting) > topic_scan.MAX_PARTITIONS:
             # The first round has the partitions that were written most recently.
@@ -120,7 +121,7 @@ class RecordQuery:
 
         round_size = min(len(started) + len(waiting), topic_scan.MAX_PARTITIONS)
         max_kept_bytes = MAX_BUFFERED_BYTES // max(round_size, 1)
-        reader = ChunkReader(cluster, self._topic, leaders, max_kept_bytes, committed_only)
+        reader = ChunkReader(cluster, self._topic, leaders, max_kept_bytes, committed_only=is_download)
         self._scan = TopicScan(started, reader, newest_first, SystemClock(), waiting)
         self._undecoded = 0
         self._undecoded_example: str | None = None

@@ -267,10 +267,10 @@ def test_record_with_a_lost_response_is_stored_once(console, broker, subject_to_
     assert (fault.hits, len(broker.records("t"))) == (1, 1)
 
 
-def test_failure_says_that_the_record_may_have_been_stored(console, broker, monkeypatch, subject_to_faults):
+def test_failure_says_that_the_record_may_have_been_written(console, broker, monkeypatch, subject_to_faults):
     monkeypatch.setattr("pykbroker.tools.console.client_pool.CHANGE_POLICY", RetryPolicy(0, 0, 0))
     broker.create_topic("t")
     _, preview = call_api(console, "/api/produce", {"topic": "t", "value": "a"})
     broker.faults.on("Produce").fail_after("NOT_ENOUGH_REPLICAS_AFTER_APPEND")
     status, result = apply(console, preview)
-    assert (status, "may have been stored" in result["error"], len(broker.records("t"))) == (409, True, 1)
+    assert (status, "may have been written" in result["error"], len(broker.records("t"))) == (409, True, 1)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from itertools import count
 from types import SimpleNamespace
 from typing import Any
@@ -113,6 +114,9 @@ def test_time_selects_records_whose_timestamps_are_out_of_order(
     pages = read_pages(console, topic="t", time_ms=5000, order=order, limit=limit)
     assert [row["offset"] for page in pages for row in page["rows"]] == offsets
     assert pages[0]["deferred_offsets"] == (4 if (order, lookahead) == ("newest", 2) else 0)
+
+    lines = call_api(console, f"/api/record-lines?topic=t&time_ms=5000&order={order}")[1]["lines"]
+    assert [json.loads(line)["offset"] for line in lines] == sorted(offsets, reverse=order == "newest")
 
 
 @pytest.mark.parametrize(("is_forward", "kept"), [(True, [0, 1, 2]), (False, [98, 99])])
