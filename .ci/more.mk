@@ -209,6 +209,19 @@ power-cuts: $(VENV)/.test guest ## Cut the power of that virtual machine under l
 bench: $(VENV)/.test ## Run the benchmarks (bench/README.md)
 	@$(BIN)/python bench/run.py $(ARGS)
 
+# Both get the Python of the benchmarks, because builds of Python differ in speed.
+both-releases: $(VENV)/.test ## Install the previous release in build/previous, and this checkout in build/candidate
+	rm -rf build/previous build/candidate
+	$(BIN)/python -m venv build/previous
+	$(BIN)/python -m venv build/candidate
+	commit=$$($(BIN)/python -c 'from tests.support.processes import releases; print(releases.RELEASES[releases.LAST_RELEASE])') && \
+	  build/previous/bin/pip install --quiet --disable-pip-version-check "git+file://$(CURDIR)@$$commit"
+	build/candidate/bin/pip install --quiet --disable-pip-version-check .
+
+# It needs root, Go, Java 17, Maven, the programs of a slow disk (bench/README.md), and an otherwise idle machine.
+ordinary-day: both-releases ## Compare an ordinary day on both, with default settings
+	@unshare --mount $(BIN)/python bench/ordinary_day.py build/previous/bin/pykbroker build/candidate/bin/pykbroker $(ARGS)
+
 # Build the sdist and a wheel from it, then install the wheel into an empty environment and test it with a client. auditwheel
 # checks the platform tag of a wheel that contains the C extension.
 dist: $(VENV)/.test ## Build the sdist and the wheel, and try the wheel

@@ -56,6 +56,7 @@ class Node(BrokerProcess):
     ) -> None:
         super().__init__(folder / f"node-{node_id}")
         self.bootstrap = f"127.0.0.1:{free_port()}"
+        self.metrics_address = f"127.0.0.1:{free_port()}"
         self._program = program
         self._voters = voters
         self._shared_settings = settings
@@ -66,7 +67,7 @@ class Node(BrokerProcess):
             "controller.quorum.voters": ",".join(f"{number}@{voter}" for number, voter in enumerate(voters)),
             "listeners": f"PLAINTEXT://{self.bootstrap}",
             "log.dirs": self.work_dir / "data",
-            "pykbroker.metrics.listen": f"127.0.0.1:{free_port()}",
+            "pykbroker.metrics.listen": self.metrics_address,
         }
         if node_id < len(voters):
             self._settings["process.roles"] = "broker,controller"
@@ -78,6 +79,22 @@ class Node(BrokerProcess):
 
     def command(self) -> list[str]:
         return [*self._program, "serve", *(f"--set={name}={value}" for name, value in self._settings.items())]
+
+
+class SingleBroker(BrokerProcess):
+    """A pykbroker without a cluster, with metrics enabled and no other setting."""
+
+    name = "pykbroker"
+    start_timeout_s = TIMEOUT_S
+
+    def __init__(self, program: list[str], folder: Path) -> None:
+        super().__init__(folder)
+        self.bootstrap = f"127.0.0.1:{free_port()}"
+        self.metrics_address = f"127.0.0.1:{free_port()}"
+        self._program = program
+
+    def command(self) -> list[str]:
+        return [*self._program, "serve", f"--listen={self.bootstrap}", f"--metrics={self.metrics_address}"]
 
 
 class RunningCluster:
