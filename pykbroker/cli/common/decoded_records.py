@@ -48,12 +48,12 @@ def await_registry(registry: RegistryClient) -> None:
             return
 
 
-def decoded_text(source: RegistryClient, part: str, data: bytes, headers: Headers) -> str | None:
+def decoded_text(source: RegistryClient, topic: str, part: str, data: bytes, headers: Headers) -> str | None:
     """Return a key or a value as one line of JSON, or None if it has no schema.
 
     Data that cannot be decoded is shown as bytes, followed by the reason.
     """
-    result = deserialize(source, part, data, headers)
+    result = deserialize(source, part, data, headers, f"{topic}-{part}")
     if result.schema_id is None:
         return None
     # Characters that control a terminal get JSON's escapes, so that `produce` can read the line.
@@ -63,11 +63,13 @@ def decoded_text(source: RegistryClient, part: str, data: bytes, headers: Header
     return f"{text} (schema {result.schema_id}: {escape_line(result.error)})" if result.error else text
 
 
-def decoded_fields(source: RegistryClient, key: bytes | None, value: bytes | None, headers: Headers) -> str:
+def decoded_fields(
+    source: RegistryClient, topic: str, key: bytes | None, value: bytes | None, headers: Headers
+) -> str:
     """Return the extra fields for a record's JSON line. The line keeps the bytes too, so that `import` can restore them."""
     fields: dict[str, Any] = {}
     for part, data in (("key", key), ("value", value)):
-        result = deserialize(source, part, data, headers)
+        result = deserialize(source, part, data, headers, f"{topic}-{part}")
         if result.error:
             fields[f"{part}_not_decoded"] = f"schema {result.schema_id}: {result.error}"
         elif result.schema_id is not None:

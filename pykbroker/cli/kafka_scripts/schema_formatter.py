@@ -64,7 +64,7 @@ class SchemaFormatter(MessageFormatter):
                 if frame is None:
                     hint = f"for text, add --property {part}.deserializer=StringDeserializer"
                     raise ValueError(f"it names no schema (unknown magic byte); {hint}")
-                schema = self._source.by_id(frame.schema_id)
+                schema = self._source.by_id(frame.schema_id, f"{record.topic}-{part}")
                 value = decode(schema, frame, avro_json=True, keep_field_names=self._keep_field_names)
             except ValueError as error:
                 where = f"{record.topic}-{record.partition} at offset {record.offset}"

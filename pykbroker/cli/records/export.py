@@ -53,7 +53,9 @@ class JsonLinesFile:
         else:
             lines = [
                 to_json_line(
-                    self._topic, *each, decoded_fields(schemas, record.key, record.value, record.headers)
+                    self._topic,
+                    *each,
+                    decoded_fields(schemas, self._topic, record.key, record.value, record.headers),
                 )
                 for each in records
                 for record in [each.record]

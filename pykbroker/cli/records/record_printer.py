@@ -76,10 +76,12 @@ class RecordPrinter:
 
     def _line(self, topic: str, partition: int, is_append_time: bool, record: Record) -> bytes:
         if self.output != "json":
-            line = self._raw_line(record) if self.output == "raw" else self._text_line(record)
+            line = self._raw_line(record) if self.output == "raw" else self._text_line(topic, record)
             return b"%s\t%s" % (topic.encode(), line) if self.shows_topic else line
         decoded = (
-            decoded_fields(self.schemas, record.key, record.value, record.headers) if self.schemas else ""
+            decoded_fields(self.schemas, topic, record.key, record.value, record.headers)
+            if self.schemas
+            else ""
         )
         return json_lines.to_json_line(topic, partition, record, is_append_time, decoded).encode()
 
@@ -94,11 +96,11 @@ class RecordPrinter:
         parts.append(record.value or b"")
         return b"\t".join(parts) + b"\n"
 
-    def _text_line(self, record: Record) -> bytes:
+    def _text_line(self, topic: str, record: Record) -> bytes:
         def text_of(part: str, data: bytes | None, escape: Callable[[str], str]) -> str:
             if data is None:
                 return "null"
-            text = decoded_text(self.schemas, part, data, record.headers) if self.schemas else None
+            text = decoded_text(self.schemas, topic, part, data, record.headers) if self.schemas else None
             return escape(decode_for_display(data)) if text is None else text
 
         parts = []

@@ -385,6 +385,8 @@ class Partition:
     def _not_leader_error(self) -> ApiError:
         if self.closed:
             message = f"{self} is being deleted or shut down"
+        elif self.leader == NO_LEADER:
+            message = f"this broker knows no leader of {self}"
         else:
             message = f"the leader of {self} is broker {self.leader}"
         return ApiError(ErrorCode.NOT_LEADER_OR_FOLLOWER, message)

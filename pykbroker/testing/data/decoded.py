@@ -49,7 +49,7 @@ def decoded_records(records: Iterable[StoredRecord], source: RegistryClient) -> 
     for record in records:
         parts = {}
         for part, data in (("key", record.key), ("value", record.value)):
-            result = deserialize(source, part, data, record.headers)
+            result = deserialize(source, part, data, record.headers, f"{record.topic}-{part}")
             if result.error and _expects_schema(source, record, part, result.schema_id):
                 where = f"the {part} of {record.topic}-{record.partition} at offset {record.offset}"
                 raise ValueError(f"{where} cannot be decoded: schema {result.schema_id}: {result.error}")

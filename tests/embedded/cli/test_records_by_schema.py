@@ -373,3 +373,23 @@ def test_produce_skips_a_condition_on_request(run, broker, registry) -> None:
     assert "--skip-conditions" in run(*produce).err
     assert run(*produce, "--skip-conditions").code == 0
     assert [each.value for each in broker.records("orders")] == [b"\0\0\0\0\1\2"]
+
+
+def test_every_reader_finds_the_schema_in_the_context_of_the_topics_subject(run, broker):
+    url = broker.schema_registry_url
+    client = RegistryClient(url)
+    for subject, names in (("other-value", "ab"), (":.shop:t-value", "ba")):
+        schema = {"type": "record", "name": "R", "fields": [{"name": name, "type": "int"} for name in names]}
+        assert client.register(subject, {"schema": json.dumps(schema)}).id == 1
+    broker.produce("t", b"\0\0\0\0\x01\x02\x04")
+    expected = {"b": 1, "a": 2}
+
+    consume = ("consume", "t", "--stop-at-end", "--schema-registry", url)
+    assert json.loads(run(*consume).out) == expected
+    assert json.loads(run(*consume, "--output", "json").out)["decoded_value"] == expected
+    assert (
+        json.loads(run("export", "t", "--to", "-", "--schema-registry", url).out)["decoded_value"] == expected
+    )
+    script = ("kafka-avro-console-consumer", "--topic", "t", "--from-beginning", "--max-messages", "1")
+    assert json.loads(run(*script, "--property", f"schema.registry.url={url}").out) == expected
+    assert broker.records("t", decoded=True)[0].value == expected

@@ -34,7 +34,11 @@ def check_schema_ids(found: FoundIds, registry: RegistryClient | None, option: s
             unverified = [
                 str(schema_id)
                 for schema_id, sample in sorted(samples.items())
-                if (has_subject if sample is None else not is_verified(registry, part, schema_id, sample))
+                if (
+                    has_subject
+                    if sample is None
+                    else not is_verified(registry, topic, part, schema_id, sample)
+                )
             ]
         except SchemaUnavailable as error:
             raise CommandError(f"cannot check the schema IDs of {topic}: {error}") from None
@@ -47,18 +51,21 @@ def check_schema_ids(found: FoundIds, registry: RegistryClient | None, option: s
             )
 
 
-def is_verified(registry: RegistryClient | None, part: str, schema_id: int, sample: Sample) -> bool:
+def is_verified(
+    registry: RegistryClient | None, topic: str, part: str, schema_id: int, sample: Sample
+) -> bool:
     """Return whether the registry decodes a sample as the original one did. Raise ValueError if it has another schema."""
     if registry is None:
         return False
+    subject = f"{topic}-{part}"
     try:
-        registry.by_id(schema_id)
+        registry.by_id(schema_id, subject)
     except SchemaUnavailable as error:
         if error.error_code != SCHEMA_NOT_FOUND:
             raise
         return False
 
-    result = deserialize(registry, part, sample.data)
+    result = deserialize(registry, part, sample.data, subject=subject)
     text = to_json(result.value)
     if not result.error and json.loads(text) == json.loads(sample.decoded):
         return True
