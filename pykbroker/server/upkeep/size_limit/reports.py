@@ -108,7 +108,7 @@ class LimitReports:
         for topic in sorted(self._unlogged_bytes.keys() - self._logged.current()):
             self._logged.record(topic)
             logger.warning(
-                "Deleted the oldest %s of topic %s: it is the largest in log directory %s, which has reached %s=%d. %s",
+                "Deleted the oldest %s of topic %s: log directory %s has reached %s=%d. %s",
                 format_bytes(self._unlogged_bytes.pop(topic)),
                 topic,
                 self._space.path,
