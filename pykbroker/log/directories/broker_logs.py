@@ -19,7 +19,6 @@ import errno
 from collections import deque
 from collections.abc import Callable, Iterator
 from contextlib import suppress
-from functools import partial
 
 from pykbroker.base.machine.files import Files, move_directory
 from pykbroker.base.partition_ids import TopicPartition
@@ -274,7 +273,7 @@ class BrokerLogs:
         for directory in self.dirs:
             # One full disk need not fail the creation, because an entry of 0 loses nothing.
             with suppress(OSError):
-                directory.checkpoints.recovery_points.forget(key, partial(self._is_gone, topic))
+                directory.checkpoints.recovery_points.forget(key, self._is_gone)
         self.cap_checkpoints(key, 0)  # any checkpoint entries belong to an earlier log
         for directory in candidates[:-1]:
             try:
@@ -487,17 +486,18 @@ class BrokerLogs:
 
     def cap_checkpoints(self, key: TopicPartition, max_offset: int, keeps_log_start: bool = False) -> None:
         """Lower the log's entries in all checkpoints to at most `max_offset`."""
-        is_gone = partial(self._is_gone, key[0])
+
+        def is_gone(other: TopicPartition) -> bool:
+            return other[0] == key[0] and self._is_gone(other)
+
         for directory in self.dirs:
             for file in directory.checkpoints:
                 if not (keeps_log_start and file is directory.checkpoints.log_starts):
                     file.cap(key, max_offset, is_gone)
 
-    def _is_gone(self, topic: str, key: TopicPartition) -> bool:
-        """Return whether `key` is a partition of this topic that has no log."""
-        return (
-            key[0] == topic and key not in self.logs and key not in self.deferred and key not in self.offline
-        )
+    def _is_gone(self, key: TopicPartition) -> bool:
+        """Return whether the partition has no log, so that the next periodic checkpoint drops its entries."""
+        return key not in self.logs and key not in self.deferred and key not in self.offline
 
     def high_watermark(self, key: TopicPartition) -> int:
         """Return the checkpointed high watermark, or 0 if there is none."""

@@ -113,7 +113,11 @@ class OffsetCheckpointFile:
             self.offsets = offsets
 
     def forget(self, key: TopicPartition, is_gone: Callable[[TopicPartition], bool]) -> None:
-        """Durably remove the log's entry, if it has one, together with those for which `is_gone` is true."""
+        """Durably remove the log's entry, if it has one.
+
+        The event loop waits for this. So a write also removes the entries for which `is_gone` is true, and recreating
+        any number of deleted topics needs only one.
+        """
         if self._next is not None and key in self._next:
             self._next = None
         if key in self.offsets:

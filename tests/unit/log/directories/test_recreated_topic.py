@@ -53,6 +53,25 @@ def test_new_topic_is_intact_after_a_kill(disk: Any, batches: int) -> None:
     assert manager.high_watermark(("t", 0)) == 0
 
 
+def test_recreating_many_topics_syncs_only_for_the_first(disk: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+    manager = start_log_manager(disk)
+    deleted = ["a", "b", "c"]
+    for topic in [*deleted, "kept"]:
+        log = manager.create(topic, 0, TOPIC_ID, SETTINGS, 1000)
+        fill(log, 1)
+        log.flush()
+    manager.checkpoint()
+    for topic in deleted:
+        manager.delete(topic, 0, bytes(16))
+
+    synced: list[str] = []
+    monkeypatch.setattr(disk, "sync_directory", synced.append)
+    for topic in deleted:
+        manager.create(topic, 0, OTHER_ID, SETTINGS, 1000)
+    assert synced == ["/data"]
+    assert manager.dirs[0].checkpoints.recovery_points.offsets == {("kept", 0): 10}
+
+
 def test_checkpoint_in_progress_does_not_restore_the_old_offsets(disk: Any) -> None:
     manager = with_an_old_topic(disk)
     log = manager.logs["t", 0]
