@@ -17,11 +17,11 @@ from pykbroker.core.security.operations import AclOperation
 from pykbroker.tools.backups.folder import BackupFolder
 from pykbroker.tools.backups.group_restore import GroupOffsets, find_offsets, require_idle, set_offsets
 from pykbroker.tools.backups.manifest import Generation, Manifest
-from pykbroker.tools.backups.permissions import require_permissions
 from pykbroker.tools.backups.restore_plan import RestoreOptions, TopicPlan
 from pykbroker.tools.backups.restore_run import RestoreRun
 from pykbroker.tools.backups.source import ACLS, GROUPS, PARTS, QUOTAS, SCHEMAS, is_excluded
 from pykbroker.tools.client.errors import CommandError, print_notice
+from pykbroker.tools.client.permissions import require_permissions
 from pykbroker.tools.client.record_files.atomic_files import reporting_file_errors
 from pykbroker.tools.registry.records import TOPIC as SCHEMAS_TOPIC
 
@@ -136,7 +136,7 @@ def require_restored_topics(setting_names: Collection[str], topics: Collection[s
 
 def restore_groups(cluster: Cluster, offsets: GroupOffsets, dry_run: bool) -> None:
     topics = {topic: [AclOperation.READ] for rows in offsets.values() for topic, _ in rows}
-    require_permissions(cluster, topics, offsets, creates_acls=False)
+    require_permissions(cluster, topics, offsets)
     require_idle(cluster, offsets)
     table = [
         {"group": group, "topic": topic, "partition": each.partition, "offset": each.offset}

@@ -24,7 +24,7 @@ from pykbroker.tools.client.topic_patterns import find_topics
 from pykbroker.tools.copying.copy_run import CopyRun
 from pykbroker.tools.copying.expiry import ExpiryCheck
 from pykbroker.tools.copying.job import Job, RoundKind, hash_selection
-from pykbroker.tools.copying.preview import preview_round, reading_groups
+from pykbroker.tools.copying.preview import preview_round, reading_groups, require_write_permissions
 from pykbroker.tools.copying.routing import Route, Router
 from pykbroker.tools.copying.skips import Skips
 from pykbroker.tools.copying.source_steps import SourceSteps
@@ -138,6 +138,7 @@ def preview_job(
             cluster, ranges, steps, expiry, lambda: progress.update(selection.describe_matches())
         )
 
+    require_write_permissions(cluster, job, preview.counts)
     print_round(job, kind)
     advice = " Add --execute to copy them." if preview.counts and preview.first_obstacle is None else ""
     print_line(

@@ -14,7 +14,6 @@ repartition_topics  tells the deletions of Kafka Streams from losses
 restore_run         checks everything, loads the topics, and then sets the offsets, the settings, the quotas and the ACLs
 restore_plan        the options, and how each topic is restored
 topic_check         checks a topic's records and settings, and what the cluster already has of it
-permissions         checks that the user may do all of a restore
 restore_settings    a topic's settings while it is loaded, and afterwards
 saved_records       reads a partition's saved records
 salvage             finds the intact batches of a damaged segment

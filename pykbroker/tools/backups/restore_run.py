@@ -14,7 +14,6 @@ from pykbroker.core.security.operations import AclOperation
 from pykbroker.tools.backups.folder import BackupFolder
 from pykbroker.tools.backups.group_restore import GroupOffsets, require_idle, set_offsets
 from pykbroker.tools.backups.manifest import Generation, Quota
-from pykbroker.tools.backups.permissions import require_permissions
 from pykbroker.tools.backups.restore_plan import (
     RestoreOptions,
     TopicPlan,
@@ -28,6 +27,7 @@ from pykbroker.tools.client.acl_requests import Acl, create_acls
 from pykbroker.tools.client.cluster import Cluster
 from pykbroker.tools.client.config_requests import TOPIC, alter_configs
 from pykbroker.tools.client.errors import CommandError, require_success
+from pykbroker.tools.client.permissions import require_permissions
 from pykbroker.tools.client.quota_requests import alter_quotas
 from pykbroker.tools.client.record_writer import RecordWriter
 from pykbroker.tools.client.topic_requests import add_partitions, create_topic, reaches_size, topic_exists

@@ -8,6 +8,7 @@ retries          the rule by which every request is repeated; `request_effects` 
 settings         client settings; `setting_names` maps the names that other clients use
 *_requests       requests about topics, groups, configs, quotas, ACLs and transactions
 credentials      the requests that change and describe SCRAM credentials
+permissions      checks beforehand that the user may write, and set offsets
 topic_lookup     topic metadata and log offsets
 group_*          group members, committed offsets and lag
 offset_*         parsing of options such as `--from`, and offset resets

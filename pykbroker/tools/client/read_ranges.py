@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
 from pykbroker.tools.client.cluster import Cluster
-from pykbroker.tools.client.errors import CommandError
+from pykbroker.tools.client.errors import CommandError, print_notice
 from pykbroker.tools.client.offset_target import parse_target, resolve_target
 from pykbroker.tools.client.read_ends import ReadableEnds
 
@@ -31,7 +31,8 @@ def resolve_ranges(
     until: str | None,
     readable: ReadableEnds,
 ) -> dict[str, Ranges]:
-    begins = resolve_target(cluster, metadata, parse_target(start, "--from"), None, readable)
+    target = parse_target(start, "--from")
+    begins = resolve_target(cluster, metadata, target, None, readable)
     ends = resolve_target(cluster, metadata, parse_target(until or "end", "--until"), None, readable)
     ranges: dict[str, Ranges] = {}
     for topic in metadata:
@@ -41,6 +42,11 @@ def resolve_ranges(
         if missing := sorted(set(numbers) - available):
             raise CommandError(
                 f"{name}-{missing[0]} has no leader that can be read; --partition selects the others"
+            )
+        highest_end = max((begins[name, number].end for number in numbers), default=0)
+        if target.time is None and target.offset is not None and target.offset > highest_end:
+            print_notice(
+                f"--from {start} is after the end of {name} (offset {highest_end}). Starting at the end instead."
             )
         ranges[name] = {
             number: Range(

@@ -6,14 +6,16 @@ from collections import Counter
 from collections.abc import Callable, Collection
 from dataclasses import dataclass, field
 
-from pykbroker.tools.client.cluster import Cluster
+from pykbroker.core.security.operations import AclOperation
+from pykbroker.tools.client.cluster import TRANSACTION, Cluster
 from pykbroker.tools.client.group_descriptions import find_groups, list_all_groups
 from pykbroker.tools.client.group_offsets import fetch_offsets
 from pykbroker.tools.client.group_requests import CONSUMING_TYPES, COPY_GROUP_PREFIX, SHARE_TYPE
+from pykbroker.tools.client.permissions import require_permissions
 from pykbroker.tools.client.read_ends import require_stable
 from pykbroker.tools.client.share_group_requests import start_offsets
 from pykbroker.tools.copying.expiry import ExpiryCheck
-from pykbroker.tools.copying.job import Ranges
+from pykbroker.tools.copying.job import Job, Ranges
 from pykbroker.tools.copying.source_steps import Obstacle, SourceSteps
 
 
@@ -45,6 +47,13 @@ def preview_round(
             preview.first_obstacle = preview.first_obstacle or step.obstacle
         on_progress()
     return preview
+
+
+def require_write_permissions(cluster: Cluster, job: Job, targets: Collection[str]) -> None:
+    """Raise CommandError if the user may not write the copies or the job's position."""
+    require_permissions(cluster, dict.fromkeys(targets, (AclOperation.WRITE,)), [job.group], action="copy to")
+    # Brokers report no operations for a transactional ID. This lookup needs DESCRIBE, which WRITE implies.
+    cluster.coordinator(job.group, TRANSACTION)
 
 
 def reading_groups(cluster: Cluster, topics: Collection[str]) -> dict[str, list[str]]:

@@ -4,11 +4,13 @@ import json
 import struct
 from collections import Counter
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
 
+from pykbroker.testing import Broker
 from pykbroker.tools.client import target_topic
 from pykbroker.tools.client.cluster import Cluster
 from pykbroker.tools.client.partitioner import partition_for_key
@@ -255,6 +257,44 @@ def test_mistyped_skip_copies_nothing(run, broker, plain, partition):
     done = run(*PLAIN, "--skip", f"{partition}:0", "--execute")
     assert (done.code, broker.records("target")) == (2, [])
     assert f"{partition} is not one of the source's partitions" in done.err
+
+
+@pytest.mark.parametrize("options", [(), ("--execute",)])
+def test_start_after_the_end_is_reported(run, broker, plain, options):
+    write(broker, "source", [Record(0, OLD_MS, None, b"0")])
+    assert "after the end" not in run("copy", "source", "--to", "target", "--from", "1").err
+    done = run("copy", "source", "--to", "target", "--from", "2", *options)
+    assert "--from 2 is after the end of source (offset 1)" in done.err
+
+
+@pytest.mark.parametrize(
+    ("operation", "resource", "error"),
+    [
+        ("write", "--topic=target", "cannot copy to topic target"),
+        ("read", "--group=pykbroker-copy-fix", "cannot set the offsets of group pykbroker-copy-fix"),
+        ("all", "--transactional-id=pykbroker-copy-fix", "TRANSACTIONAL_ID_AUTHORIZATION_FAILED"),
+    ],
+)
+def test_preview_fails_without_a_permission_that_the_copy_needs(run_plain, operation, resource, error):
+    settings = {
+        "authorizer.class.name": "kafka.security.authorizer.AclAuthorizer",
+        "allow.everyone.if.no.acl.found": "true",
+    }
+    with Broker(settings) as secured:
+        run = partial(run_secured, run_plain, secured)
+        secured.create_topic("target", config=KEEPS_ALL)
+        secured.produce("source", "a")
+        assert run("acl", "allow", "*", "all", resource).code == 0
+        assert run(*PLAIN).code == 0
+
+        assert run("acl", "deny", "*", operation, resource).code == 0
+        done = run(*PLAIN)
+    assert (done.code, done.out) == (1, "")
+    assert error in done.err
+
+
+def run_secured(run_plain, broker, *arguments):
+    return run_plain(*arguments, "--bootstrap-server", broker.bootstrap_servers)
 
 
 def test_records_that_were_deleted_before_the_job_read_them_are_named(run, broker, plain, tmp_path):

@@ -1,4 +1,4 @@
-"""Check the user's permissions before a restore, by the authorized operations that brokers report (KIP-430).
+"""Check the user's permissions before a restore or a copy, by the authorized operations that brokers report (KIP-430).
 
 Writes, commits and new ACLs have no dry run, and neither has a change of settings while its topic does not exist. Brokers
 also report the operations for topics and groups that do not exist yet. Those before Kafka 2.3 report none.
@@ -24,9 +24,14 @@ def require_permissions(
     cluster: Cluster,
     topics: Mapping[str, Collection[AclOperation]],
     groups: Collection[str],
-    creates_acls: bool,
+    creates_acls: bool = False,
+    action: str = "restore",
 ) -> None:
-    """Raise CommandError unless the user has these permissions on the topics, and may set the groups' offsets."""
+    """Raise CommandError unless the user has these permissions on the topics, and may set the groups' offsets.
+
+    Args:
+        action: What the error says cannot be done with a topic.
+    """
     if not cluster.supports(MetadataRequest, METADATA_VERSIONS):
         return
     request = MetadataRequest(
@@ -39,7 +44,7 @@ def require_permissions(
     for topic in response.topics:
         for operation in topics[topic.name or ""]:
             if is_denied(operation, topic.topic_authorized_operations):
-                subject = f"cannot restore topic {topic.name}"
+                subject = f"cannot {action} topic {topic.name}"
                 raise broker_error(ErrorCode.TOPIC_AUTHORIZATION_FAILED, None, subject, operation.name)
     if creates_acls and is_denied(AclOperation.ALTER, response.cluster_authorized_operations):
         raise broker_error(ErrorCode.CLUSTER_AUTHORIZATION_FAILED, None, "cannot restore the ACLs", "ALTER")
