@@ -19,6 +19,7 @@ from pykbroker.tools.backups.group_restore import GroupOffsets, find_offsets, re
 from pykbroker.tools.backups.manifest import Generation, Manifest
 from pykbroker.tools.backups.restore_plan import RestoreOptions, TopicPlan
 from pykbroker.tools.backups.restore_run import RestoreRun
+from pykbroker.tools.backups.schemas import copies_of_registry
 from pykbroker.tools.backups.source import ACLS, GROUPS, PARTS, QUOTAS, SCHEMAS, is_excluded
 from pykbroker.tools.client.errors import CommandError, print_notice
 from pykbroker.tools.client.permissions import require_permissions
@@ -96,14 +97,14 @@ def restore(
             return
 
         needs_schemas = topic not in (None, SCHEMAS_TOPIC) and not is_excluded(SCHEMAS_TOPIC, excluded_topics)
-        schemas = manifest.generations_of(SCHEMAS_TOPIC) if needs_schemas else []
+        schemas = copies_of_registry(manifest) if needs_schemas else []
         run = RestoreRun(
             cluster=cluster,
             folder=folder,
             topics=topics,
             acls=manifest.acls if topic is None and ACLS not in without else (),
             quotas=manifest.quotas if topic is None and QUOTAS not in without else (),
-            used_schemas=schemas[-1] if schemas else None,
+            used_schemas=schemas,
             options=options,
         )
         with Progress(in_logs=True) as progress:

@@ -16,7 +16,8 @@ everything else, and the command then exits with 1.
 A copy of a compacted topic is correct only if it has every tombstone. So a topic whose tombstones may have expired since its
 last run is copied afresh, into a new directory of the same generation. That discards records, so it must not follow a
 change of `cleanup.policy`, which may be a mistake that is about to delete them in the cluster too. Such a change begins
-a new generation.
+a new generation. So does a fresh copy of the registry's topic that lacks a hard-deleted schema, because the saved records of
+other topics may need that.
 
 A damaged segment is copied again. If that gives other bytes, because some of its records were deleted or compacted since,
 the topic begins a new generation too.
@@ -36,6 +37,8 @@ from pykbroker.tools.backups.manifest import Generation, Manifest, SavedOffset, 
 from pykbroker.tools.backups.partition_bounds import Bounds, await_responding_leaders
 from pykbroker.tools.backups.pruning import mark_deleted_segments, prune, replace_offsets
 from pykbroker.tools.backups.repartition_topics import StreamsProgress, is_repartition_topic
+from pykbroker.tools.backups.saved_records import SavedRecords
+from pykbroker.tools.backups.schemas import SCHEMAS_DELETED, registered_versions
 from pykbroker.tools.backups.source import (
     ACLS,
     EFFECTIVE_SETTINGS,
@@ -61,6 +64,7 @@ from pykbroker.tools.client.topic_lookup import (
     format_topic_id,
     topic_metadata,
 )
+from pykbroker.tools.registry.records import TOPIC as SCHEMAS_TOPIC
 from wire.errors import ErrorCode
 from wire.messages.metadata import MetadataRequest
 
@@ -259,9 +263,13 @@ class BackupRun:
             self._repair(current, starts)
             # This precedes a fresh copy, because only it notices a truncated log, and tombstones may expire meanwhile.
             copied = copy_into(deepcopy(current))
-            if self._needs_fresh_copy(current, config):
-                return copy_into(self._without_records(current, ends))
-            return copied
+            if not self._needs_fresh_copy(current, config):
+                return copied
+            fresh = copy_into(self._without_records(current, ends))
+            if name == SCHEMAS_TOPIC and self._has_other_schemas(current, fresh.generation):
+                fresh.generation.number += 1
+                fresh.ends_previous = SCHEMAS_DELETED
+            return fresh
         except HistoryBroken as reason:
             return copy_into(self._new_generation(topic), str(reason))
 
@@ -326,6 +334,14 @@ class BackupRun:
         is_too_old = keep_since_ms is not None and current.copied_ms < keep_since_ms
         return is_too_old or SystemClock().now_ms() - current.saved_ms >= tombstone_ms
 
+    def _has_other_schemas(self, saved: Generation, fresh: Generation) -> bool:
+        """Return whether the saved copy of the registry's topic has a version that the fresh one lacks."""
+        saved_versions, fresh_versions = (
+            registered_versions(SavedRecords(self._folder, each, includes_deleted=True).decode(0))
+            for each in (saved, fresh)
+        )
+        return not saved_versions.keys() <= fresh_versions.keys()
+
     def _report_missing_records(self, copied: CopiedTopic, bounds: Bounds) -> None:
         name = copied.generation.topic
         if copied.may_lack_keys:
@@ -363,6 +379,11 @@ class BackupRun:
             previous = self._current.get(name)
             if previous is not None and copied.ends_previous is None:
                 generations.remove(previous)
+            elif previous is not None and copied.ends_previous == SCHEMAS_DELETED:
+                previous.end(SCHEMAS_DELETED, self._now_ms)
+                self.notices.append(
+                    f"Schemas were hard-deleted. The backup keeps them in generation {previous.number} of {name}."
+                )
             elif generation.number > 1:
                 reason = copied.ends_previous or RECREATED
                 if previous is not None:

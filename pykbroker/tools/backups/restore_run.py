@@ -19,6 +19,7 @@ from pykbroker.tools.backups.restore_plan import (
     TopicPlan,
     new_plan,
 )
+from pykbroker.tools.backups.saved_records import SavedRecords
 from pykbroker.tools.backups.schemas import missing_schema_records, missing_schemas_of_topic
 from pykbroker.tools.backups.source import ACLS, GROUPS, await_brokers, read_acls
 from pykbroker.tools.backups.topic_check import ExpiringTopic, TopicChecker, check_creation
@@ -39,7 +40,8 @@ from wire.records.record import Record
 class RestoreRun:
     """Restores generations under the names that `topics` gives them, and ACLs and quotas.
 
-    With `used_schemas`, there is one topic, and the schemas that it uses are restored from that copy of the registry's.
+    With `used_schemas`, there is one topic, and the schemas that it uses are restored from those generations of the
+    registry's, of which the last is the newest.
 
     Attributes:
         plans: The topics, except the registry's. `check` fills it.
@@ -54,7 +56,7 @@ class RestoreRun:
         topics: Mapping[str, Generation],
         acls: Sequence[Acl],
         quotas: Sequence[Quota],
-        used_schemas: Generation | None,
+        used_schemas: Sequence[Generation],
         options: RestoreOptions,
     ) -> None:
         self.acls = acls
@@ -108,18 +110,24 @@ class RestoreRun:
         plan = new_plan(self._broker_count, self._folder, generation, SCHEMAS_TOPIC, RestoreOptions())
         self._schemas_plan = plan
         self.notices += plan.records.verify(0, self._options.skips_damaged)
-        return (record for chunk in plan.records.chunks(0) for record in chunk.decode())
+        return plan.records.decode(0)
+
+    def _schema_history(self) -> Iterator[Record]:
+        for generation in self._used_schemas:
+            records = SavedRecords(self._folder, generation, includes_deleted=True)
+            notices = records.verify(0, self._options.skips_damaged)
+            self.notices += [each for each in notices if each not in self.notices]
+            yield from records.decode(0)
 
     def _check_schemas(self) -> None:
-        if self._used_schemas is not None:
+        if self._used_schemas:
             (plan,) = self.plans
-            chunks = (
-                chunk for number in range(plan.partition_count) for chunk in plan.records.chunks(number)
+            records = (
+                record for number in range(plan.partition_count) for record in plan.records.decode(number)
             )
-            records = (record for chunk in chunks for record in chunk.decode())
-            saved = self._saved_schemas(self._used_schemas)
+            saved = self._saved_schemas(self._used_schemas[-1])
             self.schema_records = missing_schemas_of_topic(
-                self._cluster, saved, plan.generation.topic, records
+                self._cluster, saved, self._schema_history(), plan.generation.topic, records
             )
             if not self.schema_records:
                 self._schemas_plan = None

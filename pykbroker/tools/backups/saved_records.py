@@ -89,6 +89,11 @@ class SavedRecords:
             notices.append(f"{path} is damaged: {damage}. {result}.")
         return notices
 
+    def decode(self, number: int) -> Iterator[Record]:
+        """Yield all records of a partition."""
+        for chunk in self.chunks(number):
+            yield from chunk.decode()
+
     def chunks(self, number: int, start: int = 0) -> Iterator[SavedChunk]:
         """Yield the partition's records from the original offset `start` on."""
         start = max(start, self.offsets(number).start)

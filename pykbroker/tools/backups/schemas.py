@@ -4,6 +4,9 @@ Records name their schemas by ID, so each schema must keep its ID. The new clust
 some of the schemas. So the topic is merged and not copied: it gets the versions and the settings that it lacks. A running
 registry reads them like those of another registry. The restore of one topic adds only the versions that its records use.
 
+A topic's subjects are often hard-deleted together with it. So the restore of one topic also searches the records that came
+before their tombstones, and adds such a version as a soft-deleted one, which consumers can still get by its ID.
+
 A schema is written after those that it refers to, because Karapace drops one whose references it has not read yet.
 """
 
@@ -13,6 +16,7 @@ from collections.abc import Iterable, Iterator
 from hmac import compare_digest
 
 from pykbroker.base.machine.clock import SystemClock
+from pykbroker.tools.backups.manifest import Generation, Manifest
 from pykbroker.tools.backups.restored_records import read_partition
 from pykbroker.tools.backups.source import SCHEMAS, read_offset_ranges
 from pykbroker.tools.client.cluster import Cluster
@@ -42,6 +46,20 @@ from wire.records.record import Record
 ID_HEADERS = ("__key_schema_id", "__value_schema_id")
 ID_MAGIC = 0
 GUID_MAGIC = 1
+SCHEMAS_DELETED = "schemas were hard-deleted"
+"""The stored `end_reason` of a generation that is kept only for its hard-deleted schemas."""
+
+
+def copies_of_registry(manifest: Manifest) -> list[Generation]:
+    """Return the last generation of the registry's topic, after those that it continues.
+
+    Any earlier one has another history, in which the same IDs may mean other schemas.
+    """
+    generations = manifest.generations_of(TOPIC)
+    first = len(generations) - 1
+    while first > 0 and generations[first - 1].end_reason == SCHEMAS_DELETED:
+        first -= 1
+    return generations[first:]
 
 
 def missing_schema_records(cluster: Cluster, saved_records: Iterable[Record]) -> list[Record]:
@@ -56,12 +74,22 @@ def missing_schema_records(cluster: Cluster, saved_records: Iterable[Record]) ->
 
 
 def missing_schemas_of_topic(
-    cluster: Cluster, saved_records: Iterable[Record], topic: str, topic_records: Iterable[Record]
+    cluster: Cluster,
+    saved_records: Iterable[Record],
+    history: Iterable[Record],
+    topic: str,
+    topic_records: Iterable[Record],
 ) -> list[Record]:
-    """Like `missing_schema_records`, for only the schemas that a topic's records use."""
+    """Like `missing_schema_records`, for only the schemas that a topic's records use.
+
+    Args:
+        history: All records that the backup has of the registry's topic, including those of earlier copies.
+    """
     saved = replay(saved_records)
     present = replay(read_topic(cluster))
-    versions = list(saved.versions_in_scope(None))
+    registered = [each._replace(is_deleted=True) for each in registered_versions(history).values()]
+    hard_deleted = [each for each in registered if not has_same_schema(each, saved)]
+    versions = [*saved.versions_in_scope(None), *hard_deleted]
     # The topic's own registry usually has them all, and then its records need not be decoded.
     if all(has_same_schema(each, present) for each in versions):
         return []
@@ -71,7 +99,18 @@ def missing_schemas_of_topic(
     # Other subjects can share an ID, or have it for another schema in another context.
     own = [each for each in used if parse_subject(each.subject).subject in (f"{topic}-key", f"{topic}-value")]
     own_ids = {each.id for each in own}
+
+    # The references of a hard-deleted version may be hard-deleted too.
+    for version in reversed(registered):
+        if saved.version(version.subject, version.version, include_deleted=True) is None:
+            saved.apply(*version.to_record(), version.timestamp_ms)
     return missing_versions(own + [each for each in used if each.id not in own_ids], saved, present)
+
+
+def registered_versions(records: Iterable[Record]) -> dict[tuple[Key, int], Version]:
+    """Return every version that these records have registered, by its key and its ID, whatever became of it."""
+    versions = (version for record in records for version in replay([record]).versions_in_scope(None))
+    return {(each.key, each.id): each for each in versions}
 
 
 def schema_names(records: Iterable[Record]) -> set[int | bytes]:
@@ -90,7 +129,7 @@ def schema_names(records: Iterable[Record]) -> set[int | bytes]:
 def missing_versions(versions: Iterable[Version], saved: Subjects, present: Subjects) -> list[Record]:
     """Return the records for the missing ones of these versions and of their references, in the order of their use."""
     records = []
-    visited = set()
+    visited_ids: dict[Key, int] = {}
     # A version is on the stack twice: to add its references, and then to be written.
     stack = [(each, False) for each in reversed(list(versions))]
     while stack:
@@ -98,12 +137,18 @@ def missing_versions(versions: Iterable[Version], saved: Subjects, present: Subj
         if is_ready:
             if is_missing(version, present):
                 records.append(to_record(version.to_record(), version.timestamp_ms))
-        elif version.key not in visited:
-            visited.add(version.key)
+        elif version.key not in visited_ids:
+            visited_ids[version.key] = version.id
             stack.append((version, True))
             for subject, number in sorted(reference_targets(version)):
                 if (target := saved.version(subject, number, include_deleted=True)) is not None:
                     stack.append((target, False))
+        elif visited_ids[version.key] != version.id:
+            raise CommandError(
+                f"the records need the schema IDs {visited_ids[version.key]} and {version.id}, but both were version"
+                f" {version.version} of subject {version.subject}, which was hard-deleted in between; give --without"
+                f" {SCHEMAS}, and restore the current schemas with --topic {TOPIC}"
+            )
     return records
 
 

@@ -8,7 +8,7 @@ import pytest
 
 from pykbroker.testing import Broker
 from pykbroker.tools.backups.schemas import schema_names
-from tests.support.cli.backups import module_target, site
+from tests.support.cli.backups import module_target, run_later, site
 from tests.support.registry.rest_client import register, send
 from wire.records.record import Record
 
@@ -67,6 +67,63 @@ def test_one_topic_is_refused_only_if_an_id_of_its_records_has_another_schema(si
     site.restore("--topic", "orders", "--without", "schemas")
     site.restore("--topic", "visits")
     assert subjects(site.new) == ["refunds-value", "visits-value"]
+
+
+def schema_key(subject):
+    return json.dumps({"subject": subject, "version": 1, "keytype": "SCHEMA", "magic": 1})
+
+
+def restored_versions(broker):
+    values = [json.loads(each.value) for each in broker.records("_schemas")]
+    return [(each["subject"], each["id"], each["deleted"]) for each in values]
+
+
+def test_deleted_topic_brings_its_hard_deleted_schemas(site):
+    save_schemas(site.old, ["unused"], ["shop.Money"], ["orders-value", "shop.Money"])
+    site.old.produce("orders", with_schema(3))
+    site.backup()
+    site.old.delete_topic("orders")
+    for subject in ("orders-value", "shop.Money", "unused"):
+        site.old.produce("_schemas", None, key=schema_key(subject))
+    site.backup()
+    site.restore("--topic", "orders")
+    assert restored_versions(site.new) == [("shop.Money", 2, True), ("orders-value", 3, True)]
+
+
+@pytest.mark.slower
+def test_fresh_copy_keeps_hard_deleted_schemas_until_they_expire(site, monkeypatch):
+    with Broker({"log.roll.ms": 1000, "log.cleaner.min.cleanable.ratio": 0}) as site.old:
+        save_schemas(site.old, ["kept"], ["orders-value"])
+        site.old.produce("orders", with_schema(2))
+        site.backup()
+        site.old.delete_topic("orders")
+        site.old.produce("_schemas", None, key=schema_key("orders-value"))
+        site.old.clock.advance(seconds=2)
+        site.old.produce("_schemas", None, key=schema_key("active segment"))
+        site.old.clock.advance(minutes=1)
+        assert [json.loads(each.value)["id"] for each in site.old.records("_schemas") if each.value] == [1]
+
+        for days in (2, 4):
+            run_later(monkeypatch, days)
+            site.backup("--keep", "30d")
+            assert [each.number for each in site.generations("_schemas")] == [1, 2]
+        site.restore("--topic", "orders", "--set", "retention.ms=-1")
+        assert restored_versions(site.new) == [("orders-value", 2, True)]
+
+        run_later(monkeypatch, days=40)
+        site.backup("--keep", "30d")
+        assert [each.number for each in site.generations("_schemas")] == [2]
+
+
+def test_two_schemas_that_had_the_same_version_are_refused(site):
+    save_schemas(site.old, ["orders-value"])
+    site.old.produce("_schemas", None, key=schema_key("orders-value"))
+    second = {"subject": "orders-value", "version": 1, "id": 2, "schema": '"long"'}
+    site.old.produce("_schemas", json.dumps(second), key=schema_key("orders-value"))
+    site.old.produce("orders", with_schema(1), with_schema(2))
+    site.backup()
+    assert "need the schema IDs 2 and 1" in site.restore("--topic", "orders", code=1).err
+    assert not site.new.topics
 
 
 def test_schema_can_be_named_in_a_header():
