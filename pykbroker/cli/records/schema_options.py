@@ -11,7 +11,7 @@ from click.core import ParameterSource
 from pykbroker.cli.common.decoded_records import REGISTRY_VARIABLE, registry_client, schema_registry
 from pykbroker.cli.common.options import Options, flag, option
 from pykbroker.tools.client.errors import CommandError, print_notice
-from pykbroker.tools.client.record_files.schema_encoding import Encode, Encoders
+from pykbroker.tools.client.record_files.schema_encoding import Encode, Encoders, MissingSchema
 from pykbroker.tools.registry.values.schema_files import SchemaFiles
 from pykbroker.tools.registry.values.serde import Serializer
 
@@ -69,7 +69,7 @@ class SchemaOptions(Options):
         return keys, self._serializer(source, topic, "value", self.value_schema, self.value_message)
 
     def encoders(self, topic: str) -> Encoders | None:
-        """Like `serializers`, for a file that may also have bytes. Its values need no subject."""
+        """Like `serializers`, for a file that may also have bytes. Its values need no subject if its keys have one."""
         keys, values = self.serializers(topic, has_keys=True)
         source = registry_client(self.registry)
         if source is None:
@@ -78,9 +78,15 @@ class SchemaOptions(Options):
             has_value_schema = source.has_subject(f"{topic}-value")
         except ValueError as error:
             raise CommandError(str(error)) from None
-        if not has_value_schema:
-            print_notice(f"{source.name} has no subject {topic}-value, so the values are not encoded.")
-        by_part = {"key": keys, "value": values if has_value_schema else None}
+
+        by_part = {"key": keys, "value": values}
+        problem = f"{source.name} has no subject {topic}-value"
+        if not has_value_schema and keys is None:
+            fix = "give --value-schema FILE, or omit --schema-registry to write the text"
+            by_part["value"] = MissingSchema(f"{problem}; {fix}")
+        elif not has_value_schema:
+            print_notice(f"{problem}, so only the keys are encoded.")
+            by_part["value"] = None
         return lambda _topic, part: by_part[part]
 
     def _serializer(

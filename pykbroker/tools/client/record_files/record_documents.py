@@ -26,7 +26,13 @@ from pykbroker.tools.client.record_files.foreign_records import (
 )
 from pykbroker.tools.client.record_files.import_options import ImportOptions
 from pykbroker.tools.client.record_files.import_state import ImportState
-from pykbroker.tools.client.record_files.schema_encoding import PARTS, Encoded, encode_cell, encode_string
+from pykbroker.tools.client.record_files.schema_encoding import (
+    PARTS,
+    Encoded,
+    MissingSchema,
+    encode_cell,
+    encode_string,
+)
 from wire.records.json_lines import KNOWN_FIELDS, bytes_of, record_from_json, to_json_value
 from wire.records.record import Record
 
@@ -187,6 +193,8 @@ def encode_exported(document: Document, topic: str, part: str, state: ImportStat
     """A record from a topic keeps its bytes, unless the user has asked to encode its decoded form."""
     cell = document.fields.get(part)
     encode = state.encoder(part, topic)
+    if isinstance(encode, MissingSchema):
+        encode = None
     if f"decoded_{part}" not in document.fields:
         is_readable = is_nested_json(cell) or (isinstance(cell, str) and not cell.startswith("\0"))
         if encode is not None and is_readable:

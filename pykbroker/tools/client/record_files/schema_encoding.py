@@ -10,6 +10,7 @@ import json
 from collections import defaultdict
 from collections.abc import Callable, Iterable
 from contextlib import suppress
+from dataclasses import dataclass
 from typing import NamedTuple
 
 from wire.records.record import Record
@@ -28,6 +29,16 @@ class Encoded(bytes):
     """A key or a value that this load has encoded, so that its schema ID is right."""
 
     __slots__ = ()
+
+
+@dataclass(frozen=True)
+class MissingSchema:
+    """Stands for an encoder that the user has asked for. A file that has only bytes can be loaded without it."""
+
+    problem: str
+
+    def __call__(self, _text: bytes) -> bytes:
+        raise ValueError(self.problem)
 
 
 def encode_text(encode: Encode, text: bytes) -> Encoded:

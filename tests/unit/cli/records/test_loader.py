@@ -217,6 +217,19 @@ def test_verified_id_is_not_reported(run, broker, tmp_path):
     assert (done.code, "Warning" in done.err) == (0, False)
 
 
+@pytest.mark.parametrize(("form", "text"), [("records", '{"value": {"id": 7}}'), ("lines", "a book")])
+def test_import_does_not_write_text_in_place_of_a_missing_schema(run, broker, tmp_path, form, text):
+    broker.create_topic("orders")
+    (path := tmp_path / "a.jsonl").write_text(text)
+    words = ["import", str(path), "--topic", "orders", "--schema-registry", broker.schema_registry_url]
+    done = run(*words, "--records-as", form)
+    assert (done.code, stored(broker)) == (1, [])
+    assert "has no subject orders-value; give --value-schema" in done.err
+
+    path.write_text('{"partition": 0, "offset": 0, "timestamp": null, "value": "exported"}')
+    assert run(*words)[::2] == (0, "1 record written to orders\n")
+
+
 def test_zero_byte_is_reported_only_with_a_subject(broker, tmp_path, capsys):
     broker.produce("orders", None, schema=schema(tmp_path / "order.avsc", "id"))
     binary = {"base64": "AAAAAAEAAP8="}
