@@ -54,7 +54,7 @@ def kafka_console_consumer(
     if from_beginning and (offset is not None or properties.get(RESET, "earliest") != "earliest"):
         other = "--offset" if offset is not None else f"{RESET}={properties[RESET]}"
         raise CommandError(f"--from-beginning conflicts with {other}; use only one", exit_code=2)
-    format_record = output.create_formatter()
+    formatter = output.create_formatter()
     overrides = {} if isolation_level is None else {"isolation.level": isolation_level}
     subscription = TopicSubscription(
         topic, include or "", properties.get("exclude.internal.topics") == "false"
@@ -68,4 +68,4 @@ def kafka_console_consumer(
         source = GroupReceiver(
             cluster, subscription, group, overrides | reset, is_short_lived=output.max_messages >= 0
         )
-    print_records(source, format_record, output, (lambda _: None) if skips else None)
+    print_records(source, formatter, output, (lambda _: None) if skips else None)

@@ -45,9 +45,9 @@ def kafka_console_share_consumer(
     configured = cluster.client.values.get(GROUP)
     if None not in (group, configured) and group != configured:
         raise CommandError(f"--group {group} conflicts with {GROUP}={configured}; use only one", exit_code=2)
-    format_record = output.create_formatter()
+    formatter = output.create_formatter()
     outcome = AcknowledgeType.ACCEPT
     if rejects or releases:
         outcome = AcknowledgeType.REJECT if rejects else AcknowledgeType.RELEASE
     source = ShareReceiver(cluster, topic, group or configured or DEFAULT_GROUP, outcome)
-    print_records(source, format_record, output, source.reject if rejects_on_error else None)
+    print_records(source, formatter, output, source.reject if rejects_on_error else None)

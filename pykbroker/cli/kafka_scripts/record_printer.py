@@ -5,7 +5,7 @@ from __future__ import annotations
 import sys
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 import click
 
@@ -23,10 +23,18 @@ from pykbroker.tools.client.internal_records import FORMATTERS, format_internal_
 
 if TYPE_CHECKING:
     from pykbroker.tools.client.record_receiver import ConsumedRecord, RecordSource
+    from pykbroker.tools.registry.values.client import RegistryClient
 
 TEXT_FORMATTERS = "DefaultMessageFormatter", "LoggingMessageFormatter"
 MAX_STARTUP_MS = 15_000
 NO_OP_FORMATTER = "NoOpMessageFormatter"
+
+
+class Formatter(NamedTuple):
+    """`format` may raise CommandError, and is None for NoOpMessageFormatter. `registry` has the schemas that it uses."""
+
+    format: Callable[[ConsumedRecord], bytes] | None
+    registry: RegistryClient | None = None
 
 
 class OutputOptions(Options):
@@ -48,14 +56,13 @@ class OutputOptions(Options):
     )
     systest_events: bool = flag("Print shutdown_complete at the end.", "--enable-systest-events")
 
-    def create_formatter(self) -> Callable[[ConsumedRecord], bytes] | None:
-        """Return a function that formats a record or raises `CommandError`. Return None for NoOpMessageFormatter."""
+    def create_formatter(self) -> Formatter:
         # Some formatters are nested classes in Kafka 3.
         kind = self.formatter.replace("$", ".").rpartition(".")[2]
         if kind == NO_OP_FORMATTER:
-            return None
+            return Formatter(None)
         if kind in FORMATTERS:
-            return partial(format_internal_record, kind)
+            return Formatter(partial(format_internal_record, kind))
         if kind not in (*TEXT_FORMATTERS, *SCHEMA_FORMATTERS):
             known = ", ".join([*TEXT_FORMATTERS, NO_OP_FORMATTER, *SCHEMA_FORMATTERS, *FORMATTERS])
             raise CommandError(
@@ -73,9 +80,10 @@ class OutputOptions(Options):
             "value.deserializer": self.value_deserializer,
         }
         properties |= {name: value for name, value in deserializers.items() if value is not None}
-        return (SchemaFormatter if kind in SCHEMA_FORMATTERS else MessageFormatter)(
-            properties, sys.stdout.isatty()
-        ).format
+        if kind not in SCHEMA_FORMATTERS:
+            return Formatter(MessageFormatter(properties, sys.stdout.isatty()).format)
+        decoding = SchemaFormatter(properties, sys.stdout.isatty())
+        return Formatter(decoding.format, decoding.registry)
 
 
 class IdleTimeout:
@@ -98,7 +106,7 @@ class IdleTimeout:
 
 def print_records(
     source: RecordSource,
-    format_record: Callable[[ConsumedRecord], bytes] | None,
+    formatter: Formatter,
     output: OutputOptions,
     on_error: Callable[[ConsumedRecord], object] | None,
 ) -> None:
@@ -113,9 +121,9 @@ def print_records(
             records = source.poll()
             if idle_timeout.has_expired(source, records):
                 break
-            if source.outages.take_outage():
+            if formatter.registry is not None and source.outages.take_outage():
                 # A development broker returns with an empty registry, so the cached schemas may be wrong.
-                format_record = output.create_formatter()
+                formatter.registry.expire_schemas()
             for index, each in enumerate(records):
                 if count == output.max_messages:
                     source.release(records[index:])
@@ -123,7 +131,7 @@ def print_records(
                     break
                 count += 1
                 try:
-                    line = b"" if format_record is None else format_record(each)
+                    line = b"" if formatter.format is None else formatter.format(each)
                 except CommandError as error:
                     if on_error is None:
                         source.acknowledge(records[:index])

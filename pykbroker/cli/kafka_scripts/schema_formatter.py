@@ -37,7 +37,7 @@ class SchemaFormatter(MessageFormatter):
         }
         plain = {f"{part}.deserializer": "" for part, uses_schema in self._uses_schema.items() if uses_schema}
         super().__init__({**properties, **plain}, to_terminal)
-        self._source = registry_client(properties)
+        self.registry = registry_client(properties)
         self._keep_field_names, self._prints_ids = (
             parse_bool_property(name, properties[name])
             for name in ("preserve.json.field.name", "print.schema.ids")
@@ -64,7 +64,7 @@ class SchemaFormatter(MessageFormatter):
                 if frame is None:
                     hint = f"for text, add --property {part}.deserializer=StringDeserializer"
                     raise ValueError(f"it names no schema (unknown magic byte); {hint}")
-                schema = self._source.by_id(frame.schema_id, f"{record.topic}-{part}")
+                schema = self.registry.by_id(frame.schema_id, f"{record.topic}-{part}")
                 value = decode(schema, frame, avro_json=True, keep_field_names=self._keep_field_names)
             except ValueError as error:
                 where = f"{record.topic}-{record.partition} at offset {record.offset}"

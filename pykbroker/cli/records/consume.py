@@ -172,7 +172,7 @@ def follow(
         while not printer.is_done:
             records = source.poll()
             if printer.schemas is not None and source.outages.take_outage():
-                printer.schemas.forget_schemas()  # A development broker returns with an empty registry.
+                printer.schemas.expire_schemas()  # A development broker returns with an empty registry.
             if source.is_reading and not records and not has_printed_hint:
                 has_printed_hint = True
                 print_notice(f"Waiting for more records from {', '.join(arguments)}. Press Ctrl-C to stop.")

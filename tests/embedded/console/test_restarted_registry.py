@@ -70,13 +70,16 @@ def running(line, ports, output):
             process.kill()
 
 
-@pytest.mark.parametrize(
+EACH_CONSUMER = pytest.mark.parametrize(
     "line",
     [
         "consume t --schema-registry {registry}",
         "kafka-avro-console-consumer --topic t --partition 0 --offset earliest --property schema.registry.url={registry}",
     ],
 )
+
+
+@EACH_CONSUMER
 def test_consumer_decodes_with_the_new_schema(ports, tmp_path, line):
     output = tmp_path / "output"
 
@@ -91,6 +94,23 @@ def test_consumer_decodes_with_the_new_schema(ports, tmp_path, line):
         with broker_with_order(ports, "cents", "qty") as broker:
             broker.produce("t", b"\0\0\0\0\x01\x06\x08")
             eventually(lambda: '{"cents":3,"qty":4}' in printed(), what=output.read_text)
+
+
+@EACH_CONSUMER
+def test_consumer_keeps_its_schemas_until_the_registry_is_back(ports, tmp_path, line):
+    output = tmp_path / "output"
+
+    def printed():
+        return output.read_text().replace(" ", "")
+
+    with ExitStack() as stack:
+        with broker_with_order(ports, "qty", "cents"):
+            stack.enter_context(running(line, ports, output))
+            eventually(lambda: '{"qty":1,"cents":2}' in printed(), what=output.read_text)
+        eventually(lambda: "All brokers are down" in output.read_text())
+        with Broker(port=ports[0]) as broker:
+            broker.produce("t", b"\0\0\0\0\x01\x02\x04", b"\0\0\0\0\x01\x06\x08")
+            eventually(lambda: '{"qty":3,"cents":4}' in printed(), what=output.read_text)
 
 
 @pytest.mark.parametrize(

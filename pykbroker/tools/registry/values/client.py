@@ -3,8 +3,8 @@
     http://127.0.0.1:8081         https://user:password@registry.example.org/path
 
 Schemas are cached by ID, since a registry never gives an ID to another schema. But a development registry that restarts
-begins again at ID 1, so a caller that runs for long calls `forget_schemas`. The latest version of a subject is cached only
-briefly. So are failures, so that a thousand records do not each wait for a registry that is down.
+begins again at ID 1, so a caller that runs for long calls `forget_schemas` or `expire_schemas`. The latest version of a
+subject is cached only briefly. So are failures, so that a thousand records do not each wait for a registry that is down.
 """
 
 from __future__ import annotations
@@ -105,6 +105,7 @@ class RegistryClient:
         self._clock = SystemClock()
         self._cache: dict[object, tuple[int, Any]] = {}
         """The time and the result of each lookup."""
+        self._expired: dict[object, tuple[int, Any]] = {}
         self._failures: dict[object, tuple[int, str, object]] = {}
         """The time, the message and the error code of each failed lookup. The key None means that the registry is down."""
 
@@ -119,6 +120,14 @@ class RegistryClient:
         self._cache = {}
         self._failures = {}
 
+    def expire_schemas(self) -> None:
+        """Look up each ID again, but keep decoding with its known schema for as long as the registry is down.
+
+        A registry may start later than its broker. Until then, producers can use only the IDs that they already have.
+        """
+        self._expired |= self._cache
+        self.forget_schemas()
+
     def is_available(self) -> bool:
         """Return whether the registry responds, other than with a server error."""
         try:
@@ -132,9 +141,14 @@ class RegistryClient:
 
         Each context has its own IDs. The registry takes the context in which `subject` has this ID, or else the default one.
         """
-        return self._cached(
-            id_path(schema_id, subject), lambda: self.parse(self.document_by_id(schema_id, subject))
-        )
+        path = id_path(schema_id, subject)
+        try:
+            return self._cached(path, lambda: self.parse(self.document_by_id(schema_id, subject)))
+        except SchemaUnavailable as error:
+            if path not in self._expired or error.error_code == SCHEMA_NOT_FOUND:
+                raise
+            schema: Schema = self._expired[path][1]
+            return schema
 
     def document_by_id(self, schema_id: int | str, subject: str | None = None) -> Document:
         try:
