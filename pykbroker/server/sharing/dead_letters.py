@@ -3,9 +3,9 @@
 Each record that was rejected or reached the delivery count limit becomes a new record, whose headers identify the
 original. The key and value are copied if the group enables that. The original stays in the ARCHIVING state until the
 write completes, and the next leader resumes the work, so a dead letter may be duplicated. It also stays there while the
-topic is unavailable, missing or not enabled, until an operator corrects that. Only if the topic rejects the record itself is
-the original archived without a dead letter, because its group would otherwise stop forever. An emulated Kafka also does
-that if the topic may not be used.
+topic is unavailable, missing or not enabled, until an operator corrects that, and while the original cannot be read. Only if
+the topic rejects the record itself is the original archived without a dead letter, because its group would otherwise stop
+forever. An emulated Kafka also does that if the topic may not be used.
 
 Kafka counterpart: ShareGroupDLQStateManager.
 """
@@ -54,8 +54,8 @@ DELIVERY_LIMIT_MESSAGE = b"Offset delivery count exceeded the threshold."
 Content = tuple[bytes | None, bytes | None]  # The key and value.
 
 
-class TopicUnavailableError(Exception):
-    """The dead-letter topic has rejected several attempts, but a later one can succeed, at least after a correction."""
+class RetryLaterError(Exception):
+    """Reading the originals or writing to the topic has failed, but can succeed later, at least after a correction."""
 
 
 class DeadLetterWriter(NamedTuple):
@@ -78,9 +78,8 @@ class DeadLetterWriter(NamedTuple):
         """Write a dead letter for each record. One that is too large for the topic gets no key and no value.
 
         Raises:
-            TopicUnavailableError: The caller should try again.
+            RetryLaterError: The caller should try again.
             ApiError: The topic has rejected a batch. The others are written.
-            OSError: The originals cannot be read.
         """
         rejection = None
         async with aclosing(self._batches(group_id, settings, source, dead_letters)) as batches:
@@ -120,7 +119,7 @@ class DeadLetterWriter(NamedTuple):
                 if isinstance(error, ApiError) and not self._can_wait_for(error):
                     raise
                 if backoff_s is None:
-                    raise TopicUnavailableError(error) from error
+                    raise RetryLaterError(error) from error
             await trio.sleep(backoff_s)
 
     def _can_wait_for(self, error: ApiError) -> bool:
@@ -236,7 +235,11 @@ class DeadLetterWriter(NamedTuple):
         first = max(first, source.log_start_offset)
         if first > last or first >= source.high_watermark:
             return {}, last + 1
-        data = bytes(source.read(first, MAX_BATCH_BYTES, READ_UNCOMMITTED).records or b"")
+        try:
+            data = bytes(source.read(first, MAX_BATCH_BYTES, READ_UNCOMMITTED).records or b"")
+        except (ApiError, OSError) as error:
+            await trio.sleep(BACKOFFS_S[-1])
+            raise RetryLaterError(f"the originals cannot be read: {error}") from error
         limit = source.settings.decompression_limit
         contents = await self.threads.run(decode_contents, data, first, last, limit)
         return contents, min(contents.end_offset, last + 1)

@@ -38,7 +38,7 @@ from pykbroker.server.partitions import partition_reads
 from pykbroker.server.partitions.partition import Partition
 from pykbroker.server.partitions.partition_reads import read_error_code
 from pykbroker.server.partitions.replica_manager import ReplicaManager
-from pykbroker.server.sharing.dead_letters import DeadLetterWriter, TopicUnavailableError
+from pykbroker.server.sharing.dead_letters import DeadLetterWriter, RetryLaterError
 from pykbroker.server.sharing.log_reader import as_file_slice, read_batches, trim_to_acquired
 from pykbroker.server.sharing.lost_records import UnwrittenBatches, read_state
 from wire.errors import ErrorCode
@@ -460,10 +460,10 @@ class SharePartitionManager:
             try:
                 if settings.dead_letter_topic:
                     await self._dead_letters.write(group_id, settings, opened.partition, dead_letters)
-            except TopicUnavailableError as error:
+            except RetryLaterError as error:
                 logger.warning(
-                    "Share group %s keeps the records of %s from offset %d until the dead-letter topic %s is"
-                    " available: %s",
+                    "Share group %s keeps the records of %s from offset %d until it can write them to the"
+                    " dead-letter topic %s: %s",
                     group_id,
                     opened.partition,
                     dead_letters[0].first,
@@ -473,7 +473,7 @@ class SharePartitionManager:
                 # If the group was reset or deleted meanwhile, this write fails and closes the share-partition.
                 await self._write([(opened, [])])
                 continue
-            except (ApiError, OSError) as error:
+            except ApiError as error:
                 logger.warning(
                     "Share group %s is archiving records of %s from offset %d without writing them to the"
                     " dead-letter topic %s: %s",

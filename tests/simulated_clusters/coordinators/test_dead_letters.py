@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import errno
+
 import pytest
 import trio
 
-from pykbroker.server.sharing.dead_letters import decode_contents
+from pykbroker.server.partitions.partition import Partition
+from pykbroker.server.sharing.dead_letters import MAX_BATCH_BYTES, decode_contents
 from pykbroker.testing.data.contents import StoredRecord, create_topic, ensure_topic, produce, records
 from pykbroker.testing.simulated.client import Client
 from tests.support.world.fault_injection import BrokerWithFaults, run_with_faults
@@ -144,11 +147,32 @@ def test_dead_letter_waits_until_its_topic_can_be_used(problem, caplog) -> None:
         async with await target.connect("member") as client:
             await fetch_and_acknowledge(client, [REJECT])
         await trio.sleep(20)
-        assert "until the dead-letter topic dlq.g is available" in caplog.text
+        assert "until it can write them to the dead-letter topic dlq.g" in caplog.text
         assert f"the topic {problem}" in caplog.text
 
         await ensure_topic(target.broker, "dlq.g")
         await configure(target, TOPIC, "dlq.g", errors_deadletterqueue_group_enable="true")
+        assert [each.value for each in await wait_for_dead_letters(target, 1)] == [b"a"]
+
+    run_with_faults(main)
+
+
+def test_dead_letter_waits_until_its_original_can_be_read(monkeypatch, caplog) -> None:
+    read = Partition.read
+    failures = [OSError(errno.EMFILE, "Too many open files")]
+
+    def read_or_fail(self, offset, max_bytes, *others, **named):
+        if max_bytes == MAX_BATCH_BYTES and failures:
+            raise failures.pop()
+        return read(self, offset, max_bytes, *others, **named)
+
+    async def main(target: BrokerWithFaults) -> None:
+        await prepare(target, "true", b"a")
+        monkeypatch.setattr(Partition, "read", read_or_fail)
+        async with await target.connect("member") as client:
+            await fetch_and_acknowledge(client, [REJECT])
+        await trio.sleep(20)
+        assert "the originals cannot be read" in caplog.text
         assert [each.value for each in await wait_for_dead_letters(target, 1)] == [b"a"]
 
     run_with_faults(main)
