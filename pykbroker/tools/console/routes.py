@@ -38,6 +38,8 @@ Handler = Callable[[Cluster, Params], Any]
 
 COMMAND_CONFIG_ADVICE = re.compile(r"(?:, or [^;,]*|; [^;,]*|; if [^;]*| \([^;(]*)--command-config[^;]*")
 """The clause of an error message that advises an option which `pykbroker dev` lacks."""
+ERROR_FIELDS = ("error", "trouble", "unknown_because")
+"""The fields in which a successful response reports that one of its parts has failed."""
 
 GET_ROUTES: Mapping[str, Handler] = {
     "cluster": brokers.show_cluster,
@@ -89,12 +91,13 @@ class ConsoleApi(NamedTuple):
     schemas: RegistryClient | None = None
 
     def handle(self, method: str, name: str, values: Mapping[str, Any]) -> Any:
-        try:
+        is_in_dev = self.requests is not None
+        if not is_in_dev:
             return self._dispatch(method, name, values)
+        try:
+            return without_command_config_advice(self._dispatch(method, name, values))
         except StartError as error:
-            is_in_dev = self.requests is not None
-            if is_in_dev:
-                error.args = (COMMAND_CONFIG_ADVICE.sub("", str(error)),)
+            error.args = (COMMAND_CONFIG_ADVICE.sub("", str(error)),)
             raise
 
     def _dispatch(self, method: str, name: str, values: Mapping[str, Any]) -> Any:
@@ -152,6 +155,17 @@ class ConsoleApi(NamedTuple):
             "name": None,
             "further": sorted(self.additional_brokers.all()) if self.additional_brokers else [],
         }
+
+
+def without_command_config_advice(value: Any, field: str = "") -> Any:
+    """Return a response, or the value of its `field`, without COMMAND_CONFIG_ADVICE in its ERROR_FIELDS."""
+    if isinstance(value, dict):
+        return {name: without_command_config_advice(each, name) for name, each in value.items()}
+    if isinstance(value, list):
+        return [without_command_config_advice(each) for each in value]
+    if isinstance(value, str) and field in ERROR_FIELDS:
+        return COMMAND_CONFIG_ADVICE.sub("", value)
+    return value
 
 
 def status_of(error: StartError) -> tuple[int, str]:

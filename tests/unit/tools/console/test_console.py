@@ -17,10 +17,10 @@ from pykbroker.testing.control_port.broker_pool import BrokerPool
 from pykbroker.testing.control_port.console_access import ConsoleAccess
 from pykbroker.tools.client import group_offsets
 from pykbroker.tools.client.cluster import Cluster
-from pykbroker.tools.client.errors import CommandError
+from pykbroker.tools.client.errors import CommandError, broker_error
 from pykbroker.tools.client.group_offsets import PartitionLag
 from pykbroker.tools.client.group_requests import Group
-from pykbroker.tools.console import client_pool, groups, opened_record, topic_scan
+from pykbroker.tools.console import brokers, client_pool, groups, opened_record, topic_scan
 from pykbroker.tools.console.chunk_reader import ScannedChunk
 from pykbroker.tools.console.client_pool import ClientPool
 from pykbroker.tools.console.lag_history import MAX_GAP_MS, MAX_POINTS, Point, add_point
@@ -31,6 +31,7 @@ from pykbroker.tools.console.topic_scan import PartitionScan, TopicScan
 from tests.support.cli.fixtures import Run
 from tests.support.json_http import apply_api, call_api, request_json
 from tests.support.waiting import DEADLINE_S
+from wire.errors import ErrorCode
 from wire.records.record import Record
 
 
@@ -407,6 +408,28 @@ def test_unauthorized_operation_is_rejected_with_the_reason(run_plain: Run, tmp_
             api = [apply_api(console, f"/api/{path}", body) for path, body in REFUSED]
         assert [(status, result["kind"]) for status, result in api] == [(409, "refused")] * len(REFUSED)
         assert ["not authorized" in result["error"] for _, result in api] == [True] * len(REFUSED), api
+
+
+@pytest.mark.parametrize("is_in_dev", [True, False])
+def test_failed_part_of_a_page_advises_command_config_only_outside_dev(
+    broker: Broker, monkeypatch: pytest.MonkeyPatch, is_in_dev: bool
+) -> None:
+    def deny(*_arguments: Any) -> None:
+        raise broker_error(ErrorCode.CLUSTER_AUTHORIZATION_FAILED, None, "the request")
+
+    broker.produce("orders", "give it; try --command-config")
+    broker.set_offsets("orders", "billing", 0)
+    monkeypatch.setattr(brokers, "describe_quorum", deny)
+    monkeypatch.setattr(groups, "find_groups", deny)
+    with ClientPool(broker.bootstrap_servers, None) as pool:
+        api = ConsoleApi(pool, broker.requests if is_in_dev else None, may_write=False)
+        quorum = api.handle("GET", "brokers", {})["quorum"]
+        (group,) = api.handle("GET", "groups", {})["rows"]
+        (record,) = api.handle("GET", "records", {"topic": "orders"})["rows"]
+    for error in quorum["error"], group["trouble"]:
+        assert "pykbroker acl allow" in error
+        assert ("--command-config" in error) != is_in_dev
+    assert record["value"]["text"] == "give it; try --command-config"
 
 
 def test_additional_test_broker_has_its_own_console_path(broker: Broker) -> None:
