@@ -6,6 +6,7 @@ import json
 from typing import TYPE_CHECKING, Any
 
 from pykbroker.config.broker import base_setting
+from pykbroker.tools.client.config_requests import BROKER
 from pykbroker.tools.client.errors import NotFound
 from pykbroker.tools.console.params import Params
 from wire.contents import json_default
@@ -75,8 +76,17 @@ def json_without_secrets(value: Any) -> Any:
     fields = json_default(value)
     if not isinstance(fields, dict):
         return fields
+    if fields.get("resource_type") == BROKER and "configs" in fields:
+        fields["configs"] = [without_unknown_value(setting) for setting in fields["configs"]]
     secrets = [*SECRET_FIELDS & fields.keys()]
     setting = base_setting(fields["name"]) if fields.keys() >= {"name", "value"} else None
     if setting is not None and setting.sensitive:
         secrets.append("value")
     return fields | dict.fromkeys(secrets, HIDDEN)
+
+
+def without_unknown_value(setting: Any) -> Any:
+    """Hide the value of an unknown broker setting, which can be a plugin's password or a misspelled one."""
+    if base_setting(setting.name) is None:
+        return json_default(setting) | {"value": HIDDEN}
+    return setting

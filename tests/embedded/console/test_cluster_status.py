@@ -380,8 +380,9 @@ def test_failed_authentication_is_listed_without_its_password(secured, changed, 
     assert b"misspelled".hex() not in shown
 
 
-def test_request_log_hides_credentials(console, broker):
-    setting = AlterableConfig(name="ssl.key.password", value="hunter2")
+@pytest.mark.parametrize("name", ["ssl.key.password", "ssl.key.pasword", "my.plugin.token"])
+def test_request_log_hides_credentials(console, broker, name):
+    setting = AlterableConfig(name=name, value="hunter2")
     resource = AlterConfigsResource(resource_type=4, resource_name="0", configs=[setting])
     with Client.bootstrap(broker.bootstrap_servers, None) as client:
         client.send(IncrementalAlterConfigsRequest(resources=[resource], validate_only=True))
