@@ -11,7 +11,7 @@ script() { # PATH COMMAND
     chmod 755 "$root$1"
 }
 
-for name in $(pykbroker --help | sed -n 's/^ *\(kafka-[a-z-]*\).*/\1/p'); do
+for name in $(pykbroker --list-scripts | sed -n 's/^ *\(kafka-[a-z-]*\).*/\1/p'); do
     script "/usr/bin/$name" "pykbroker $name"
     ln -sf "$name" "$root/usr/bin/$name.sh"
 done
