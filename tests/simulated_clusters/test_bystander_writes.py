@@ -5,6 +5,7 @@ The disks and the network have latency, so a flush or a round trip per partition
 
 from contextlib import suppress
 
+import pytest
 import trio
 
 from tests.support.seeds import seeded_world
@@ -128,6 +129,7 @@ def longest_writes(count):
     return world.run(main)
 
 
+@pytest.mark.slower
 def test_longest_write_barely_grows_from_200_to_1000_partitions():
     few = longest_writes(200)
     many = longest_writes(1000)

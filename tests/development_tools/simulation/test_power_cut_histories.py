@@ -16,6 +16,7 @@ def is_noticed_by_a_client(failure):
     return failure is not None and ("is lost" in failure or "OFFSET_OUT_OF_RANGE" in failure)
 
 
+@pytest.mark.slower(keep=1)
 @pytest.mark.parametrize("seed", range(1, 5))
 def test_history_passes(seed):
     assert outcome(seed).failure is None

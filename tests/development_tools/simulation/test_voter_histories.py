@@ -8,7 +8,7 @@ from tests.programs.simulation.voters.history import outcome
 from tests.support.seeds import derived_seed
 
 
-@pytest.mark.slower(keep=3)
+@pytest.mark.slower(keep=1)
 @pytest.mark.parametrize("number", range(1, 21))
 def test_history_passes(number):
     assert outcome(derived_seed(number)).failure is None

@@ -44,6 +44,7 @@ MUTANTS = {
 }
 
 
+@pytest.mark.slower
 def test_no_leader_of_four_nodes_lacks_a_committed_write(search):
     result = model.explore(search, 4)
     assert result.violation == ""

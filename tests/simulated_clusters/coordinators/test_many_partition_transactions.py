@@ -79,6 +79,7 @@ async def prepare(client: Client) -> None:
     await client.request("FindCoordinator", key_type=1, coordinator_keys=["p"])
 
 
+@pytest.mark.slower
 def test_restart_after_a_kill_writes_the_remaining_markers(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

@@ -139,6 +139,7 @@ async def test_change_waits_for_an_absent_voter(quorum):
     assert await quorum.settle(REPLACED)
 
 
+@pytest.mark.slower(keep=1)
 @pytest.mark.parametrize("node", [2, 4], ids=["remaining voter", "new voter"])
 @pytest.mark.parametrize(("host", "obstacle"), [("n7", "does not respond at n7"), ("n3", "leads to node 3")])
 @on_quorum
