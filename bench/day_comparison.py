@@ -37,8 +37,11 @@ class Day(NamedTuple):
     metrics: dict[str, float]
 
 
-def upgrade_note(setup: Setup, workload: str, figure: str) -> str | None:
+def upgrade_note(setup: Setup, figure: str) -> str | None:
     """Return the note in docs/cluster/upgrading.md that announces a worse figure. Each release begins with none."""
+    is_duration = figure.endswith(", s")
+    if setup.nodes > 1 and setup.disk != "own" and is_duration:
+        return "a cluster's commits wait for the leader's disk"
     return None
 
 
@@ -58,7 +61,7 @@ def compare(setup: Setup, previous: Day, candidate: Day) -> tuple[str, list[str]
             old_value = previous.figures[workload].get(figure)
             verdict = ""
             if old_value is not None and is_worse(figure, old_value, value):
-                note = upgrade_note(setup, workload, figure)
+                note = upgrade_note(setup, figure)
                 verdict = f"announced: {note}" if note else "WORSE"
                 if note is None:
                     regressions.append(f"{workload}, {figure}")

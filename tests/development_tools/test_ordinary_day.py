@@ -34,3 +34,9 @@ def test_missing_metric_is_worse_and_a_changed_one_is_listed():
     assert regressions == ["the metric gone is missing"]
     assert "changed has changed from 0 to 4" in report
     assert "same" not in report
+
+
+def test_upgrade_note_excuses_only_what_it_announces():
+    days = [Day({"java": {"median write, s": value, "rebalances": value}}, {}) for value in (1, 4)]
+    assert compare(Setup("hdd", 3), *days)[1] == ["java, rebalances"]
+    assert compare(Setup("hdd", 1), *days)[1] == ["java, median write, s", "java, rebalances"]
