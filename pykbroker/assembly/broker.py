@@ -106,8 +106,11 @@ class Broker(BrokerComponents):
     async def _join_cluster(self) -> None:
         """Register the broker, or raise StartError. Return early if the broker is stopped."""
         try:
-            with self._join_scope, self.metadata_store.startup_reconnect_limit():
-                await self.registration.register(self.security.load)
+            with self._join_scope:
+                if self.metadata_store.is_shared:
+                    await self._prefetch_logs()
+                with self.metadata_store.startup_reconnect_limit():
+                    await self.registration.register(self.security.load)
         except MalformedZnode as error:
             raise StartError(f"{error}; fix or delete that znode", ExitCode.DATAERR) from error
         except SessionExpired as error:
@@ -125,6 +128,18 @@ class Broker(BrokerComponents):
                 raise  # Only this broker writes to the store, so this is a bug.
             await trio.sleep(RETRY_S)
             raise to_start_error(error) from error
+
+    async def _prefetch_logs(self) -> None:
+        # A single broker, whose startup should be quick, needs neither module.
+        from pykbroker.base.machine.page_cache import has_page_cache  # noqa: PLC0415
+        from pykbroker.log.directories.prefetch import prefetch_partition_metadata  # noqa: PLC0415
+
+        files = self.log_dirs.files
+        threads = self.world.threads
+        if has_page_cache(files):
+            await threads.run(
+                prefetch_partition_metadata, files, self.log_dirs.paths, lambda: threads.pause(0)
+            )
 
     async def _recover_logs(self, services: trio.Nursery) -> None:
         """Recover the logs, and then let the coordinators read them. Return early if the broker is stopped."""

@@ -49,6 +49,12 @@ def load(
         _start_reading(file, positions.stop, ahead_bytes)
 
 
+def prefetch(files: Files, path: str) -> None:
+    """Have the kernel start to read a small file, without waiting for it."""
+    with closing(files.open(path, write=False)) as file:
+        _start_reading(file, 0, READ_BYTES)
+
+
 def _start_reading(file: File, position: int, length: int) -> None:
     if sys.platform == "linux" and length > 0:  # 0 would mean the rest of the file.
         os.posix_fadvise(file.fileno(), position, length, os.POSIX_FADV_WILLNEED)
