@@ -38,7 +38,8 @@ def failures_in(struct: Any, names: TopicNames, parent: str = "") -> Iterator[Fa
             message = getattr(struct, field.replace("error_code", "error_message"), None) or ""
             yield Failure(resource, ERROR_NAMES.get(value, f"error {value}"), shorten(message))
         else:
-            for row in value if kind == "rows" else [value]:
+            rows = value if kind == "rows" else [value]
+            for row in rows:
                 yield from failures_in(row, names, resource)
 
 
