@@ -16,6 +16,7 @@ from contextlib import suppress
 from pykbroker.base.machine import page_cache
 from pykbroker.base.machine.files import Files
 from pykbroker.log.checkpoints import PARTITION_METADATA
+from pykbroker.log.directories.log_names import parse_log_name
 
 
 def prefetch_partition_metadata(
@@ -26,6 +27,6 @@ def prefetch_partition_metadata(
         with suppress(OSError):
             for name, is_directory in files.listdir(log_dir):
                 on_progress()
-                if is_directory:
+                if is_directory and parse_log_name(name) is not None:
                     with suppress(OSError):
                         page_cache.prefetch(files, f"{log_dir}/{name}/{PARTITION_METADATA}")
