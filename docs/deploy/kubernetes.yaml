@@ -58,7 +58,7 @@ spec:
                 matchLabels: {app: pykbroker}
       containers:
         - name: pykbroker
-          image: registry.example.com/pykbroker:2.0.0
+          image: registry.example.com/pykbroker:3.0.0
           env:
             - name: POD
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
