@@ -11,6 +11,7 @@ import pytest
 
 from tests.environment import hide_callers_variables
 from tests.support.kafka_python_sockets import close_dropped_sockets
+from tests.tiers import check_kept_ids
 
 # A run of only compat-tests does not load this file, because the caller's own broker may need the caller's credentials.
 hide_callers_variables()
@@ -23,6 +24,15 @@ for number in {signal.SIGINT, getattr(signal, "SIGHUP", signal.SIGINT)}:  # Wind
 
 MISSED_CHANGES: list[logging.LogRecord] = []
 logging.getLogger("pykbroker.server.partitions.slow_pass").addFilter(MISSED_CHANGES.append)
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_pycollect_makeitem() -> Any:
+    """Check each function while it has all of its parameter sets, because options such as `--lf` drop some later."""
+    collected = yield
+    if isinstance(collected, list) and collected:
+        check_kept_ids(collected)
+    return collected
 
 
 @pytest.hookimpl(wrapper=True)

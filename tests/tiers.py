@@ -7,7 +7,7 @@ one of them.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from functools import cache
 from pathlib import Path
 
@@ -20,7 +20,7 @@ SLOW = "slow"
 LONG = "long"
 NEXT_TIER = {FAST: SLOW, SLOW: LONG}
 
-MARKER = "slower(keep=0): move a test to the next tier, except for its first `keep` parameter sets"
+MARKER = "slower(keep=0): move a test to the next tier, except for its first `keep` parameter sets, or those listed"
 
 FOLDERS = {
     "tests/unit": FAST,
@@ -56,6 +56,21 @@ def may_contain(path: Path, tier: str) -> bool:
     return path.suffix != ".py" or b"mark.slower" in path.read_bytes()
 
 
+def parameter_id(item: pytest.Item) -> str:
+    return item.name.partition("[")[2].removesuffix("]")
+
+
+def check_kept_ids(parameter_sets: Sequence[pytest.Item]) -> None:
+    """Reject an unknown ID in a function's `keep`, or a renamed parameter would silently move to the next tier."""
+    marker = parameter_sets[0].get_closest_marker("slower")
+    keep = marker.kwargs.get("keep", 0) if marker else 0
+    if isinstance(keep, int):
+        return
+    if unknown := set(keep) - {parameter_id(item) for item in parameter_sets}:
+        function = parameter_sets[0].name.partition("[")[0]
+        raise pytest.Collector.CollectError(f"{function} has no parameter sets {sorted(unknown)} to keep")
+
+
 def with_tiers(items: Iterable[pytest.Item]) -> Iterator[tuple[pytest.Item, str]]:
     """Yield each test with its tier, or raise pytest.UsageError if one is in no tier."""
     parameter_sets: Counter[str] = Counter()
@@ -72,6 +87,11 @@ def with_tiers(items: Iterable[pytest.Item]) -> Iterator[tuple[pytest.Item, str]
                 )
             function = item.nodeid.partition("[")[0]
             parameter_sets[function] += 1
-            if parameter_sets[function] > marker.kwargs.get("keep", 0):
+            keep = marker.kwargs.get("keep", 0)
+            if isinstance(keep, int):
+                is_kept = parameter_sets[function] <= keep
+            else:
+                is_kept = parameter_id(item) in keep
+            if not is_kept:
                 tier = NEXT_TIER[tier]
         yield item, tier

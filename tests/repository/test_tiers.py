@@ -50,9 +50,19 @@ def test_folders_of_unit_tests_mirror_the_source():
 @pytest.mark.parametrize(
     ("tier", "expected"),
     [
-        ("fast", ["unit plain", "unit seeds[0]"]),
-        ("slow", ["processes plain", "processes seeds[0]", "unit marked", "unit seeds[1]"]),
-        ("long", ["processes marked", "processes seeds[1]"]),
+        ("fast", ["unit plain", "unit seeds[0]", "unit names[b]"]),
+        (
+            "slow",
+            [
+                "processes plain",
+                "processes seeds[0]",
+                "processes names[b]",
+                "unit marked",
+                "unit seeds[1]",
+                "unit names[a]",
+            ],
+        ),
+        ("long", ["processes marked", "processes seeds[1]", "processes names[a]"]),
     ],
 )
 def test_marker_moves_a_test_to_the_next_tier(checkout, tier, expected):
@@ -67,11 +77,30 @@ def test_marker_moves_a_test_to_the_next_tier(checkout, tier, expected):
         @pytest.mark.slower(keep=1)
         @pytest.mark.parametrize("seed", range(2))
         def test_seeds(seed): pass
+
+        @pytest.mark.slower(keep=["b"])
+        @pytest.mark.parametrize("name", "ab")
+        def test_names(name): pass
     """
     checkout.makepyfile(**{"tests/unit/test_unit": source, "tests/processes/test_processes": source})
     result = checkout.runpytest_subprocess(f"--tier={tier}", "--collect-only", "-q")
     found = re.findall(r"test_(\w+).py::test_(.+)", str(result.stdout))
     assert [f"{folder} {name}" for folder, name in found] == expected
+
+
+def test_unknown_parameter_set_to_keep_stops_the_run(checkout):
+    source = """
+        import pytest
+
+        @pytest.mark.slower(keep=["a", "renamed"])
+        @pytest.mark.parametrize("name", "ab")
+        def test_names(name): pass
+    """
+    checkout.makepyfile(**{"tests/processes/test_one": source})
+    shutil.copy(ROOT / "tests/conftest.py", checkout.path / "tests")
+    result = checkout.runpytest_subprocess("--tier=slow")
+    result.assert_outcomes(errors=1)
+    assert "test_names has no parameter sets ['renamed'] to keep" in str(result.stdout)
 
 
 @pytest.mark.slower(keep=1)
