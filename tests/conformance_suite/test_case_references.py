@@ -5,6 +5,7 @@ from __future__ import annotations
 import ast
 import re
 from collections.abc import Iterator
+from functools import cache
 from pathlib import Path
 
 import pytest
@@ -14,6 +15,7 @@ from tests.support.paths import ROOT
 COMPAT = ROOT / "compat-tests"
 
 
+@cache
 def decorators() -> list[tuple[Path, ast.FunctionDef, ast.Call]]:
     """Return (file, function, decorator call) for every case, including those that use a partial of `case`."""
     found = []
