@@ -115,6 +115,7 @@ def check_acls_are_shared(addresses: Mapping[int, tuple[str, int]]) -> None:
         eventually(lambda count=acl_count: [count(each) for each in BROKERS] == [0, 0, 0])
 
 
+@pytest.mark.slower
 @pytest.mark.timeout(400)
 def test_each_broker_works_as_leader_follower_and_controller(tmp_path: Path) -> None:
     zookeeper = start_zookeeper(tmp_path)

@@ -205,6 +205,7 @@ def servers(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[str, str
         apache.close()
 
 
+@pytest.mark.slower
 @pytest.mark.parametrize("seed", range(int(FIRST), int(LAST or FIRST) + 1))
 def test_responses_and_events_match_apache_zookeeper(servers: tuple[str, str], seed: int) -> None:
     root = f"/{seed}"

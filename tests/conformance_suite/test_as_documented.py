@@ -52,7 +52,7 @@ def test_classic_groups_run_without_an_option(tmp_path: Path, capfd: pytest.Capt
     assert capfd.readouterr().out.count("Passing areas: groups.") == 2
 
 
-@pytest.mark.slower(keep=1)
+@pytest.mark.slower
 @pytest.mark.parametrize(("needs", "code"), [("()", 1), ("(ClusterChanges(),)", 0)])
 def test_undeclared_cluster_change_fails_ci(tmp_path: Path, needs: str, code: int) -> None:
     file = tmp_path / "test_election.py"

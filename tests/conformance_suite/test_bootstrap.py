@@ -14,6 +14,7 @@ from pykbroker_conformance.frame.needs import Brokers
 from tests.support.paths import ROOT
 
 
+@pytest.mark.slower(keep=1)
 @pytest.mark.parametrize(
     ("given", "message"), [("1", "cannot connect to the broker"), ("localhost", "not HOST:PORT")]
 )

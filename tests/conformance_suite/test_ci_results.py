@@ -52,6 +52,7 @@ def test_failed_step_is_reported_once_and_a_written_file_makes_the_run_pass(tmp_
     assert (tmp_path / "again.txt").read_text() == (tmp_path / "known.txt").read_text()
 
 
+@pytest.mark.slower(keep=1)
 @pytest.mark.parametrize(
     ("error", "severity"), [("OFFSET_OUT_OF_RANGE", "data loss"), ("UNKNOWN_SERVER_ERROR", "client fails")]
 )

@@ -19,7 +19,7 @@ CHECKS = {
 """The checks that show the effect on data, where the one in score.json sees only another symptom."""
 
 
-@pytest.mark.slower(keep=2)
+@pytest.mark.slower
 @pytest.mark.parametrize("name", DATA_LOSS)
 def test_mutant_is_reported_as_data_loss(tmp_path, name):
     (bug,) = (each for each in BUGS if each.name == name)

@@ -62,6 +62,7 @@ def test_pykbroker_passes_and_its_history_can_be_checked_again(tmp_path: Path) -
     assert '"op": "read", "client": "uncommitted-reader#1"' in (tmp_path / "faults-1.jsonl").read_text()
 
 
+@pytest.mark.slower
 @pytest.mark.skipif(sys.platform == "win32", reason="the broker's script uses exec")
 def test_broker_that_loses_its_segments_fails(tmp_path: Path) -> None:
     (tmp_path / "forgetful.py").write_text(FORGETFUL)

@@ -110,7 +110,7 @@ PLANNED = {
 SUMMARY = "14 checks: 5 pass, 3 fail, 1 known failure, 3 unsupported, 1 not observable, 1 other Kafka version"
 
 
-@pytest.fixture(scope="module", params=["one process", "two workers"])
+@pytest.fixture(scope="module", params=["one process", pytest.param("two workers", marks=pytest.mark.slower)])
 def run(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> tuple[Path, str]:
     """Run the prepared cases, and return the directory and the terminal output."""
     folder = tmp_path_factory.mktemp("planned")

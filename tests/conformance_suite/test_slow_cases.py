@@ -34,6 +34,7 @@ def test_suite_starts_a_broker_with_the_profile(tmp_path: Path) -> None:
     }
 
 
+@pytest.mark.slower(keep=1)
 @pytest.mark.parametrize(
     ("slots", "options", "verdict"),
     [("1000", (), "not observable"), ("0", (), "pass"), ("0", ("--quick",), None)],

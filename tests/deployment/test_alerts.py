@@ -126,6 +126,7 @@ def test_every_rule_fires_in_a_case():
     }
 
 
+@pytest.mark.slower
 def test_repair_alert_fires_for_a_day_even_after_a_restart(promtool):
     def nodes(repaired_s):
         return (LEADER | {"pykbroker_log_repair_finished_timestamp_seconds": repaired_s, EXPIRY: 20 * DAY_S},)

@@ -23,6 +23,7 @@ def test_every_script_can_be_imported() -> None:
     subprocess.run([sys.executable, "-c", f"import {names}"], cwd=BENCH, check=True, timeout=DEADLINE_S)
 
 
+@pytest.mark.slower
 @pytest.mark.skipif(sys.platform != "linux", reason="the benchmarks read CPU time from /proc")
 def test_service_workload_delivers_every_record_to_every_group() -> None:
     """`run_workload` fails unless all records arrive."""

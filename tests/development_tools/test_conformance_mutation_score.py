@@ -50,22 +50,26 @@ def test_first_failing_case_detects_the_mutant(tmp_path: Path) -> None:
     assert (result.found_by, result.asked, result.plain) == ("c.py::test_b[v3]", 2, False)
 
 
+@pytest.mark.slower
 def test_case_detects_at_most_two_mutants(tmp_path: Path) -> None:
     scoring = scorer(tmp_path, Suite({"c.py::test_a", "c.py::test_c"}))
     found = [scoring.score(bug).found_by for bug in BUGS[:5]]
     assert found == ["c.py::test_a[v3]"] * 2 + ["c.py::test_c[v3]"] * 2 + [None]
 
 
+@pytest.mark.slower
 def test_flaky_case_does_not_count(tmp_path: Path) -> None:
     result = scorer(tmp_path, Suite({"c.py::test_c"}, once={"c.py::test_a"})).score(BUGS[0])
     assert result.found_by == "c.py::test_c[v3]"
 
 
+@pytest.mark.slower
 def test_baseline_failure_does_not_count(tmp_path: Path) -> None:
     result = scorer(tmp_path, Suite({"c.py::test_a"}), frozenset({"c.py::test_a"})).score(BUGS[0])
     assert (result.found_by, result.asked, result.complete) == (None, 2, True)
 
 
+@pytest.mark.slower
 def test_timed_out_run_is_incomplete(tmp_path: Path) -> None:
     assert not scorer(tmp_path, Suite((), takes_too_long=True)).score(BUGS[0]).complete
 

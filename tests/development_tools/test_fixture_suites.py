@@ -36,7 +36,7 @@ def test_generated_suites_see_what_the_model_says():
     assert done.stdout.splitlines()[-1].startswith("100 suites")
 
 
-@pytest.mark.slower(keep=1)
+@pytest.mark.slower
 @pytest.mark.parametrize(
     ("scope", "kind", "thread", "function", "finding"),
     [

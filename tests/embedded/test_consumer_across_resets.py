@@ -68,6 +68,7 @@ def test_consumer_continues_after_a_fault_and_a_reset(start, kind):
         wait_for_value(consumer, b"second")
 
 
+@pytest.mark.slower(keep=1)
 @pytest.mark.parametrize("deletions", [0, 1, 2])
 def test_leader_epochs_continue_after_a_reset_under_any_controller(deletions):
     def epochs(topic):

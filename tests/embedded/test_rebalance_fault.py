@@ -58,6 +58,7 @@ def check_rebalance(broker, changes, poll, members, partitions):
     eventually(lambda: is_stable() and sorted(set(changes.revoked)) == everything)
 
 
+@pytest.mark.slower(keep=["eager-1", "cooperative-4", "modern-1", "two cooperative-1", "mixed-4"])
 @pytest.mark.parametrize("partitions", [1, 4])
 @pytest.mark.parametrize(
     "kinds",

@@ -153,6 +153,7 @@ def start_dedicated_controllers(machines: Machines, settings: str) -> None:
     produce(machines, "first", "--bootstrap-server d:9092")
 
 
+@pytest.mark.slower
 def test_nightly_backup_restores_a_deleted_topic_and_a_lost_machine(machines: Machines) -> None:
     start_cluster(machines, single_broker_settings(), "a")
     machines.follow("backup.md", "Back up every night")
@@ -168,6 +169,7 @@ def test_nightly_backup_restores_a_deleted_topic_and_a_lost_machine(machines: Ma
     assert consumed_values(machines) == ["first"]
 
 
+@pytest.mark.slower(keep=1)
 @pytest.mark.parametrize("store", ["log/__cluster_metadata-0/zk", "log.zk"])
 def test_one_broker_is_backed_up_and_restored(machines: Machines, store: str) -> None:
     (machines.home("a") / "lib" / store).mkdir(parents=True)

@@ -120,6 +120,7 @@ def write_and_copy(machines: SystemdNodes, settings: dict[str, str], latencies: 
         copier.result()
 
 
+@pytest.mark.slower
 @needs_linux_tools
 def test_installation_and_rotations_lose_no_write(tmp_path: Path) -> None:
     machines = SystemdNodes(tmp_path)

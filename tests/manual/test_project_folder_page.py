@@ -36,6 +36,7 @@ def test_page_shows_the_files_of_the_project(project):
         assert (project / name).read_text() in PAGE
 
 
+@pytest.mark.slower
 def test_tests_of_the_project_pass_with_every_fixture(project, pytester, monkeypatch):
     with open("kafka/orders.jsonl", "a") as file:
         file.write('{"key": "9", "value": {"id": 9, "cents": 0}, "timestamp": "2019-05-01T10:00:00Z"}\n')

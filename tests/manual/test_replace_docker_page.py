@@ -67,6 +67,7 @@ def test_command_serves_a_round_trip(options: str, tmp_path: Path) -> None:
     assert (done.returncode, done.stdout) == (0, "a book\n"), done.stderr
 
 
+@pytest.mark.slower
 def test_python_example_passes(pytester: pytest.Pytester) -> None:
     pytester.makepyfile(*blocks("python"))
     pytester.runpytest_subprocess("-p", "no:hypothesispytest").assert_outcomes(passed=1)

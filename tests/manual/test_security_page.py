@@ -29,6 +29,7 @@ assert RECIPES
 SAVED_FILE = r"this\s+as\s+`([\w.]+)`:\s+```properties\n(.*?)```"
 
 
+@pytest.mark.slower(keep=1)
 @pytest.mark.parametrize("recipe", RECIPES.values(), ids=list(RECIPES))
 def test_recipe_works_as_written(tmp_path: Path, recipe: str) -> None:
     files = dict(re.findall(SAVED_FILE, recipe, re.DOTALL))

@@ -5,6 +5,8 @@ from __future__ import annotations
 import re
 from pathlib import Path
 
+import pytest
+
 from pykbroker.base.tls.dev_certificates import create_certificates
 from tests.support.processes.doc_examples import blocks
 from tests.support.processes.procedures import numbered_steps, section
@@ -24,6 +26,7 @@ def follow(machines: SystemdNodes, step: str) -> None:
     machines.exports += "".join(re.findall(r"(?m)^export .*\n", machines.localize(commands, NODE)))
 
 
+@pytest.mark.slower
 @needs_linux_tools
 def test_one_server_is_installed_measured_backed_up_and_restored(tmp_path: Path) -> None:
     machines = SystemdNodes(tmp_path)

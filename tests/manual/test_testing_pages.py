@@ -68,6 +68,7 @@ def test_examples_pass(pytester: pytest.Pytester, framework: str | None) -> None
     result.assert_outcomes(passed=count)
 
 
+@pytest.mark.slower(keep=1)
 @pytest.mark.parametrize(
     ("right", "wrong", "failure"),
     [
@@ -89,6 +90,7 @@ def test_consumer_example_fails_for_a_wrong_application(pytester, right, wrong, 
     result.stdout.fnmatch_lines([f"E *{failure}*"])
 
 
+@pytest.mark.slower
 def test_moved_suite_with_sasl_passes(pytester: pytest.Pytester) -> None:
     section = (ROOT / "docs/testing/move-a-suite.md").read_text().partition("## If the suite uses SASL")[2]
     pytester.makepyprojecttoml(section.partition("```toml\n")[2].partition("```")[0])

@@ -62,6 +62,7 @@ def choices_in(output):
     return dict(re.findall(r"^choice of (\w+) (.+)", str(output), re.MULTILINE))
 
 
+@pytest.mark.slower
 def test_printed_command_repeats_every_choice_and_another_seed_changes_each(checkout, monkeypatch):
     checkout.makepyfile(test_random=RANDOM_TESTS)
     monkeypatch.setenv("SEED", "7")

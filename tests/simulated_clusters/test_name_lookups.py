@@ -141,6 +141,7 @@ async def test_node_outside_an_isr_is_not_in_sync(nodes):
     await wait_for(nodes, "/in-sync", *nodes.others(follower))
 
 
+@pytest.mark.slower(keep=1)
 @pytest.mark.parametrize("returning", [(0, 1, 2), (0, 1)])
 @on_voting_cluster(METRICS)
 async def test_nodes_are_in_sync_after_a_full_outage(nodes, returning):

@@ -275,6 +275,7 @@ def test_recorded_requests_survive_parse_and_build() -> None:
 # random requests
 
 
+@pytest.mark.slower
 def test_random_requests_are_valid_and_reproducible() -> None:
     """The generator covers the allowed APIs and versions even without any responses."""
     keys = set()

@@ -17,12 +17,14 @@ def pykbroker() -> Iterator[str]:
         yield broker.bootstrap
 
 
+@pytest.mark.slower
 def test_consumer_group_histories_match_on_the_same_broker(pykbroker: str) -> None:
     steps, differing = compare(pykbroker, pykbroker, 8, seed=1, side_class=Side)
     assert steps > 100
     assert [history.results[-1] for history in differing] == []
 
 
+@pytest.mark.slower
 def test_mixed_protocol_histories_match_on_the_same_broker(pykbroker: str) -> None:
     steps, differing = compare(
         pykbroker, pykbroker, 2, seed=1, side_class=ClassicSide, history_class=MixedHistory

@@ -16,6 +16,7 @@ def test_history_passes(seed):
     assert outcome(seed).failure is None
 
 
+@pytest.mark.slower
 def test_history_detects_voters_that_never_dial_again(monkeypatch):
     steps = ["forget_idle", "kill_quorum_leader"]
     assert outcome(1, steps=steps).failure is None
@@ -23,7 +24,7 @@ def test_history_detects_voters_that_never_dial_again(monkeypatch):
     assert "writes did not resume" in outcome(1, steps=steps).failure
 
 
-@pytest.mark.slower(keep=1)
+@pytest.mark.slower
 @pytest.mark.timeout(1200)  # A simulated hour takes 30 s of CPU time.
 @pytest.mark.parametrize("situation", ["forget_idle", "quiet_hour"])
 def test_history_detects_a_shutdown_over_an_old_connection(monkeypatch, situation):
@@ -33,6 +34,7 @@ def test_history_detects_a_shutdown_over_an_old_connection(monkeypatch, situatio
     assert "the controlled shutdown of node" in outcome(1, steps=steps).failure
 
 
+@pytest.mark.slower
 def test_history_detects_followers_that_wait_on_a_dead_connection(monkeypatch):
     assert outcome(1, steps=["forget_all"]).failure is None
     monkeypatch.setattr(MemoryHost, "detect_dead_peer", lambda *_: None)

@@ -22,6 +22,7 @@ def test_history_passes(seed):
     assert outcome(seed).failure is None
 
 
+@pytest.mark.slower(keep=1)
 @pytest.mark.parametrize(
     "layout", [SINGLE_BROKER, ISR_OF_ONE, FULL_ISR], ids=["single broker", "ISR of one", "full ISR"]
 )
@@ -35,6 +36,7 @@ def test_check_detects_an_unflushed_commit_before_the_power_cut():
     assert "after a power cut on all machines, no replica has it (checked at: commit)" in failure
 
 
+@pytest.mark.slower
 def test_history_detects_a_replay_that_writes_nothing(monkeypatch):
     monkeypatch.setattr(log_replay, "writes_of", lambda entries, limit: ())
     outcomes = (outcome(seed, layout=SINGLE_BROKER) for seed in range(1, 13))

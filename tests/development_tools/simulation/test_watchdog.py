@@ -41,12 +41,14 @@ async def loop_in_nested_calls() -> None:
     await descend(10)
 
 
+@pytest.mark.slower(keep=1)
 @pytest.mark.parametrize("loop", [loop_that_never_yields, loop_that_yields, loop_in_nested_calls])
 def test_watchdog_names_the_loop(loop) -> None:
     with pytest.raises(InvariantViolation, match=f"in {loop.__name__}"):
         run_with_watchdog(MemoryWorld(), loop, limit_s=0.5)
 
 
+@pytest.mark.slower
 def test_watchdog_counts_only_cpu_time_without_progress() -> None:
     async def main() -> None:
         time.sleep(1)  # noqa: ASYNC251 - like a process that gets no CPU

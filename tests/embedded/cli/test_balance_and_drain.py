@@ -135,6 +135,7 @@ def test_dead_broker_stops_a_balance_but_can_be_drained(operator, cluster):
     assert [set(operator.partitions()["orders", index].in_sync) for index in (0, 1)] == [{0, 1}, {0, 1}]
 
 
+@pytest.mark.slower(keep=1)
 @pytest.mark.parametrize(
     "line", ["drain 2", "move orders --brokers 0", f"move orders --brokers 0 {GENEROUS_THROTTLE}"]
 )
@@ -156,6 +157,7 @@ def test_plan_that_fills_a_disk_is_refused(operator, cluster, monkeypatch, line)
     assert operator.replicas() == {2: 1}
 
 
+@pytest.mark.slower
 def test_restart_of_a_destination_is_reported_and_only_delays_the_moves(
     operator, cluster, on_notice, monkeypatch
 ):
@@ -278,6 +280,7 @@ def test_move_fails_if_its_topic_is_deleted(operator, cluster, monkeypatch):
     assert "complete" not in result.err
 
 
+@pytest.mark.slower(keep=1)
 @pytest.mark.parametrize("command", ["move orders --brokers 0,1", "balance"])
 def test_leader_that_cannot_be_elected_fails_the_command_at_its_end(operator, cluster, monkeypatch, command):
     operator.create({"orders": [[0, 1]] * 6})
@@ -339,6 +342,7 @@ def test_interrupted_command_continues_and_removes_only_its_own_throttle(operato
     assert operator.throttles() == foreign | {("1", LEADER_RATE): "7000000"}
 
 
+@pytest.mark.slower(keep=1)
 @pytest.mark.parametrize(
     "line", ["reassign cancel orders", f"reassign move orders --brokers 2 --execute {GENEROUS_THROTTLE}"]
 )
@@ -418,6 +422,7 @@ def test_earlier_move_keeps_its_slot_and_throttle_if_the_plan_moves_it_further(
     assert started == [[("orders", 0)], [("a", 0)]]
 
 
+@pytest.mark.slower(keep=1)
 @pytest.mark.parametrize(
     "line", ["drain 2", *(f"move orders --brokers {broker} {GENEROUS_THROTTLE}" for broker in (0, 1))]
 )

@@ -155,6 +155,7 @@ def test_group_misses_no_record_between_two_runs(broker: Broker) -> None:
         assert values(source, 1) == [b"new"]
 
 
+@pytest.mark.slower(keep=["True-range", "False-cooperative-sticky"])
 @pytest.mark.parametrize("strategy", ["range", "cooperative-sticky"])
 @pytest.mark.parametrize("is_first", [True, False])
 def test_consumer_shares_a_group_with_members_of_any_assignor(

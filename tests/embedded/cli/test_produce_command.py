@@ -87,6 +87,7 @@ def test_producer_stops_on_an_authorization_error(command: list[str], run: Run, 
     assert "Stopped: 0 records written to orders, and 2 not written" in done.err
 
 
+@pytest.mark.slower(keep=1)
 @pytest.mark.parametrize("attempt", range(3))
 def test_no_callback_runs_while_a_fatal_error_is_pending(attempt, run, broker, monkeypatch):
     """That is a SystemError, and the callback can clear its cause. The order of librdkafka's events varies."""

@@ -17,6 +17,7 @@ from tests.support.cli.fixtures import Run
 from wire.messages.metadata import MetadataRequest
 
 
+@pytest.mark.slower(keep=["PLAIN-java", "PLAIN-kafka-python", "SCRAM-SHA-512-confluent-kafka"])
 @pytest.mark.parametrize("library", ["java", "confluent-kafka", "kafka-python"])
 @pytest.mark.parametrize("sasl", ["PLAIN", "SCRAM-SHA-512"])
 def test_records_are_sent_and_read_with_sasl_over_tls(

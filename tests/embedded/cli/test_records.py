@@ -62,6 +62,7 @@ def test_lines_before_an_invalid_one_are_written(run: Run, broker: Broker) -> No
     assert [record.value for record in broker.records("orders")] == [b"a", b"b"] * 2
 
 
+@pytest.mark.slower(keep=1)
 @pytest.mark.parametrize("codec", ["gzip", "snappy", "lz4", "zstd"])
 def test_compressed_records_are_produced_and_consumed(codec: str, run: Run, broker: Broker) -> None:
     run("topic", "create", "orders")

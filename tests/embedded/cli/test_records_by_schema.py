@@ -210,6 +210,7 @@ SPLIT_SCHEMAS = {
 }
 
 
+@pytest.mark.slower(keep=1)
 @pytest.mark.parametrize("suffix", ["proto", "avsc", "json"])
 def test_referenced_files_are_registered(
     run: Run, broker: Broker, registry: str, tmp_path: Path, suffix: str
@@ -226,6 +227,7 @@ def test_referenced_files_are_registered(
     assert run("consume", "sales", "--stop-at-end", options[0]).out == value + "\n"
 
 
+@pytest.mark.slower(keep=1)
 @pytest.mark.parametrize(
     ("name", "schema", "line"),
     [

@@ -54,6 +54,7 @@ def test_failed_metadata_request_is_retried(run_plain: Run, monkeypatch: pytest.
     assert "orders" in done.out
 
 
+@pytest.mark.slower(keep=2)
 @pytest.mark.parametrize(
     "command",
     [

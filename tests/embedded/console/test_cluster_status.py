@@ -282,6 +282,7 @@ def test_controller_in_the_metadata_is_ignored_if_there_is_a_quorum():
     assert role_of(2, 2, {"error": "not authorized"}) is None
 
 
+@pytest.mark.slower(keep=1)
 @pytest.mark.parametrize("route", ["#/topics/orders?search=a", "#/topics/orders/settings"])
 def test_paused_page_shows_its_age_until_it_is_refreshed(page, console, broker, route):
     broker.produce("orders", "a")

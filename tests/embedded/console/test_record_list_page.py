@@ -114,6 +114,7 @@ def test_refresh_keeps_the_loaded_pages(page, broker, monkeypatch):
     wait_for_texts(page, ".record .value", *"fedc")
 
 
+@pytest.mark.slower(keep=1)
 @pytest.mark.parametrize("is_automatic", [True, False])
 def test_refresh_in_progress_keeps_a_click_for_older_records(page, broker, monkeypatch, is_automatic):
     monkeypatch.setattr(records, "DEFAULT_ROWS", 2)

@@ -273,6 +273,7 @@ def test_field_filter_applies_without_enter(page: Page, broker: Broker) -> None:
     wait_for_texts(page, "td.value", '{"id": 1}')
 
 
+@pytest.mark.slower(keep=1)
 @pytest.mark.parametrize("storage", ["sessionStorage.clear()", "sessionStorage.token = 'outdated'"])
 def test_another_tab_has_the_token(page: Page, broker: Broker, storage: str) -> None:
     broker.produce("t", "a")

@@ -97,6 +97,9 @@ def as_json(payment):
     return {"schema": json.dumps(payment)}
 
 
+@pytest.mark.slower(
+    keep=["AVRO-prefix-value", "JSON-header-key", "PROTOBUF-prefix-key", "PROTOBUF-header-value"]
+)
 @pytest.mark.parametrize("part", ["key", "value"])
 @pytest.mark.parametrize("framing", FRAMINGS)
 @pytest.mark.parametrize("kind", ["AVRO", "JSON", "PROTOBUF"])

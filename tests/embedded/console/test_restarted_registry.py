@@ -79,6 +79,7 @@ EACH_CONSUMER = pytest.mark.parametrize(
 )
 
 
+@pytest.mark.slower(keep=1)
 @EACH_CONSUMER
 def test_consumer_decodes_with_the_new_schema(ports, tmp_path, line):
     output = tmp_path / "output"
@@ -113,6 +114,7 @@ def test_consumer_keeps_its_schemas_until_the_registry_is_back(ports, tmp_path, 
             eventually(lambda: '{"qty":3,"cents":4}' in printed(), what=output.read_text)
 
 
+@pytest.mark.slower(keep=1)
 @pytest.mark.parametrize(
     "line",
     [

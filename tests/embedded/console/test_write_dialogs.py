@@ -294,6 +294,7 @@ def test_reset_uses_the_time_zone_of_the_page(page, broker, zone, shown):
         assert committed_offsets(cluster, "g") == {("t", 0): 1}
 
 
+@pytest.mark.slower(keep=2)
 @pytest.mark.parametrize(
     "value", [json.dumps([{"a": 1}] * 20_000), json.dumps([1] * 30_000), "[" * 50_000 + "]" * 50_000], ids=len
 )

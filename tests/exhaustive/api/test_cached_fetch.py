@@ -229,7 +229,7 @@ def run(test: Any, seed: int = 0, partitions: int = PARTITIONS) -> None:
     trio.run(main, clock=trio.testing.MockClock())
 
 
-@pytest.mark.slower(keep=2)
+@pytest.mark.slower(keep=1)
 @pytest.mark.parametrize("seed", range(6))
 def test_generated_history_matches_the_uncached_responses(seed: int) -> None:
     async def test(h: History) -> None:

@@ -163,6 +163,7 @@ def observe(seed, codec, caplog):
     return observed, cached
 
 
+@pytest.mark.slower(keep=1)
 @pytest.mark.parametrize("seed", range(4))
 def test_cached_requests_are_observed_like_plain_ones(seed, caplog, monkeypatch):
     monkeypatch.setattr("pykbroker.api.fetching.cached.UNCACHED_FETCHES", 0)

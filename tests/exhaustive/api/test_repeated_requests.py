@@ -34,6 +34,7 @@ def learns_every_request(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("pykbroker.api.producing.cached.UNCACHED_PRODUCES", 0)
 
 
+@pytest.mark.slower(keep=["3", "8", "9", "13"])
 @pytest.mark.parametrize("version", range(3, LATEST + 1))
 def test_produce_is_the_same_with_construct(tmp_path: Path, version: int) -> None:
     rng = seeded_random(version)
@@ -76,6 +77,7 @@ def change_topic(server: Server, rng: random.Random, generation: int) -> int:
     return generation
 
 
+@pytest.mark.slower(keep=["3", "13"])
 @pytest.mark.parametrize("version", [3, 5, 8, 9, LATEST])
 def test_produce_sees_topic_changes_between_requests(tmp_path: Path, version: int) -> None:
     producers = [
@@ -99,6 +101,7 @@ def test_produce_sees_topic_changes_between_requests(tmp_path: Path, version: in
     assert len({*responses[0]}) > 15
 
 
+@pytest.mark.slower(keep=["8", "13"])
 @pytest.mark.parametrize("version", [3, 8, 9, LATEST])
 def test_damaged_produce_is_treated_the_same_with_construct(tmp_path: Path, version: int) -> None:
     rng = seeded_random(version)

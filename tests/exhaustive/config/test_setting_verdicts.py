@@ -26,6 +26,7 @@ def accepted(found: Verdicts) -> set[tuple[str, str, str]]:
     }
 
 
+@pytest.mark.slower(keep=["2.8", "4.4"])
 @pytest.mark.parametrize("file", FILES, ids=lambda file: file.stem)
 def test_settings_at_their_bounds_get_the_verdicts_of_the_release(file: Path) -> None:
     recorded: Verdicts = json.loads(file.read_text())

@@ -105,7 +105,7 @@ class History:
         self.create(log.topic)
 
 
-@pytest.mark.slower(keep=8)
+@pytest.mark.slower(keep=3)
 @pytest.mark.parametrize("seed", range(100))
 def test_crash_keeps_flushed_records_and_revives_none(seed):
     history = History(seed)

@@ -174,7 +174,7 @@ class History:
         return self.log.read(batch.header.last_offset, 1, self.log.log_end_offset)
 
 
-@pytest.mark.slower(keep=70)
+@pytest.mark.slower(keep=40)
 @pytest.mark.parametrize("seed", range(300))
 def test_recovery_keeps_every_flushed_record_despite_damage(seed, caplog):
     history = History(seed)
@@ -204,6 +204,7 @@ def test_recovery_keeps_every_flushed_record_despite_damage(seed, caplog):
         history.crash()
 
 
+@pytest.mark.slower(keep=40)
 @pytest.mark.parametrize("seed", range(100))
 def test_flushed_snapshot_protects_the_records_before_it_without_a_checkpoint(seed):
     history = History(seed)
@@ -216,7 +217,7 @@ def test_flushed_snapshot_protects_the_records_before_it_without_a_checkpoint(se
     assert history.log.log_end_offset >= history.recovery_point
 
 
-@pytest.mark.slower(keep=90)
+@pytest.mark.slower(keep=40)
 @pytest.mark.parametrize("seed", range(300))
 def test_recovery_reads_little_more_than_the_unflushed_batches(seed, monkeypatch):
     history, read = History(seed), []
@@ -255,7 +256,7 @@ def test_recovery_reads_little_more_than_the_unflushed_batches(seed, monkeypatch
     assert sum(rewritten) <= sum(len(each.data) for each in unflushed)
 
 
-@pytest.mark.slower(keep=80)
+@pytest.mark.slower(keep=40)
 @pytest.mark.parametrize("seed", range(400))
 def test_recovered_state_follows_from_the_batches(seed):
     history = History(seed)

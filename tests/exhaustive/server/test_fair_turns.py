@@ -244,7 +244,7 @@ async def receive(stream, expected):
     assert received == expected
 
 
-@pytest.mark.slower(keep=8)
+@pytest.mark.slower(keep=7)
 @pytest.mark.parametrize("crowd", TURNS)
 @pytest.mark.parametrize("quiet_s", [0, 3600])
 async def test_every_kind_of_client_gets_its_turns_within_a_few_rounds(monkeypatch, crowd, quiet_s):

@@ -216,6 +216,7 @@ def kafka_python_classes() -> dict[str, Any]:
     return found
 
 
+@pytest.mark.slower
 def test_kafka_python_reads_the_same_values_and_writes_the_same_bytes() -> None:
     """kafka-python also has the versions that Kafka 4.0 dropped."""
     classes = kafka_python_classes()

@@ -37,6 +37,16 @@ def test_generated_and_reference_parsers_agree_on_truncated_and_corrupted_input(
             assert outcome(message.parse, version, bytearray(bad)) == expected
 
 
+@pytest.mark.slower(
+    keep=[
+        "FetchRequest",
+        "FetchResponse",
+        "JoinGroupRequest",
+        "MetadataResponse",
+        "OffsetCommitRequest",
+        "ProduceRequest",
+    ]
+)
 @every_message
 def test_message_is_parsed_at_any_position_in_any_buffer_type(message: Message, random: Random) -> None:
     """Bytes after a complete body are ignored, as in Kafka. The parser returns the end position."""

@@ -69,7 +69,7 @@ def wait_for_compaction(client: SocketClient, directory: Path, expected: dict[in
     eventually(is_compacted)
 
 
-@pytest.mark.slower(keep=1)
+@pytest.mark.slower
 @pytest.mark.parametrize("kill", [False, True])
 def test_offsets_survive_compaction_and_restarts(
     own_broker: ServerProcess, tmp_path: Path, kill: bool

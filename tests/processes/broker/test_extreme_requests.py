@@ -31,6 +31,7 @@ def check_broker_works(shared_broker: ServerProcess) -> None:
         assert client.call("FindCoordinator", 0, key=EXISTING_NAME).error_code == 0
 
 
+@pytest.mark.slower(keep=2)
 @pytest.mark.parametrize("apis", API_GROUPS, ids=lambda apis: "-".join(api.name for api in apis))
 def test_broker_survives_extreme_requests(shared_broker: ServerProcess, apis: Sequence[Api]) -> None:
     """Each request has its own connection, which closes without reading. The groups share one data directory."""

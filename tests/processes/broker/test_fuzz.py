@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from contextlib import ExitStack
 
+import pytest
+
 from pykbroker.api.served_versions import APIS
 from tests.support.processes.process import ServerProcess
 from tests.support.processes.socket_client import SocketClient, batch, framed
@@ -26,6 +28,7 @@ def supported_requests() -> Target:
     return Target(everything.name, frames, everything.read)
 
 
+@pytest.mark.slower
 def test_broker_survives_mutated_frames(shared_broker: ServerProcess, client: SocketClient) -> None:
     """Each frame has its own connection, which the test closes without reading."""
     client.create_topic("untouched")

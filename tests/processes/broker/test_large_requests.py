@@ -126,6 +126,9 @@ def broker(shared_broker: ServerProcess) -> ServerProcess:
     return shared_broker
 
 
+@pytest.mark.slower(
+    keep=["Produce", "Metadata", "DescribeConfigs", "OffsetFetch", "ListOffsets", "OffsetCommit", "Fetch"]
+)
 @pytest.mark.parametrize("api", VERSIONS)
 def test_large_request_does_not_block_other_clients(broker: ServerProcess, api: str) -> None:
     before = len(broker.warnings_and_errors())

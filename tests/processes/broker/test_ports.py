@@ -239,6 +239,7 @@ def test_metadata_server_of_cluster_with_sasl(start: Start, tmp_path: Path) -> N
     assert b"Mode: " not in exchange(int(found[1]), b"srvr")
 
 
+@pytest.mark.slower(keep=1)
 @pytest.mark.parametrize("emulate", [[], ["--emulate=2.8"]])
 def test_metadata_server_of_cluster_with_an_authorizer(tmp_path: Path, emulate: list[str]) -> None:
     """The data also survives the change from one kind of server to the other."""

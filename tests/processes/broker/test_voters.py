@@ -64,6 +64,7 @@ def create_nodes(work_dir: Path, roles_by_id: Mapping[int, str] = ROLES, **more:
     return found
 
 
+@pytest.mark.slower
 def test_secured_cluster_survives_the_loss_of_each_kind_of_node(tmp_path: Path) -> None:
     nodes = create_nodes(tmp_path, **security_settings(tmp_path))
     try:

@@ -8,6 +8,7 @@ import socket
 import ssl
 from pathlib import Path
 
+import pytest
 import trio
 import trustme
 
@@ -117,6 +118,7 @@ def topics_of(broker: ServerProcess) -> list[str]:
         return sorted(topic.name for topic in response.topics)
 
 
+@pytest.mark.slower
 async def test_broker_registers_again_after_a_kill_and_after_session_expiry(tmp_path: Path) -> None:
     zookeeper = start(tmp_path / "zookeeper")
     settings = {

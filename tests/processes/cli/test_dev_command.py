@@ -55,6 +55,7 @@ def test_control_option_defaults_to_port_9090(monkeypatch: pytest.MonkeyPatch) -
     assert [plan.control for plan in plans] == [None, "9090", "9090", "9191"]
 
 
+@pytest.mark.slower(keep=1)
 @pytest.mark.parametrize("setting", ["num.partitions=x", "listeners=EXTERNAL://:9093"])
 def test_invalid_setting_exits_with_a_configuration_error(setting: str) -> None:
     done = subprocess.run([*COMMAND, "--set", setting], capture_output=True, text=True, timeout=DEADLINE_S)

@@ -39,6 +39,7 @@ def test_run_gives_the_command_a_ticket_and_removes_the_realm(tmp_path):
     eventually(lambda: not Path(folder).exists())
 
 
+@pytest.mark.slower
 def test_java_client_authenticates_as_the_second_user(tmp_path):
     try:
         java = java_command(jars(ApacheKafka.artifact), QUICK_START, "org.apache.kafka.tools.TopicCommand")
@@ -62,6 +63,7 @@ def test_dev_prints_a_script_with_the_variables_and_leaves_nothing_after_kill(tm
     eventually(lambda: not Path(script).parent.exists())
 
 
+@pytest.mark.slower
 def test_conformance_suite_runs_its_kerberos_cases(tmp_path):
     cases = ROOT / "compat-tests/cases/behaviour/security/test_kerberos.py"
     script = '"$@" --bootstrap $KAFKA_BOOTSTRAP_SERVERS --command-config $PYKBROKER_COMMAND_CONFIG'

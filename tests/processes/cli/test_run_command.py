@@ -275,6 +275,7 @@ except KeyboardInterrupt:
 """
 
 
+@pytest.mark.slower(keep=1)
 @posix_only
 @pytest.mark.parametrize("wrapper", [[], ["sh", "-c", '"$@"; exit', "sh"]], ids=["own job", "in a script"])
 def test_command_reads_the_terminal_and_gets_ctrl_z_and_ctrl_c(wrapper: list[str]) -> None:

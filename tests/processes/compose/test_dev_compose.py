@@ -41,7 +41,7 @@ def run_command(dev, *words):
     return subprocess.check_output([*PYKBROKER, *words, "--bootstrap-server", dev.bootstrap], text=True)
 
 
-@pytest.mark.slower(keep=2)
+@pytest.mark.slower(keep=["1-kill"])
 @pytest.mark.parametrize("ending", ["stop", "kill"])
 @pytest.mark.parametrize("count", [1, 3])
 def test_data_survives_a_restart_and_a_new_topic_is_created(tmp_path, count, ending):

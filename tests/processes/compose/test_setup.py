@@ -142,6 +142,7 @@ def test_security_command_that_is_not_applied_is_an_error(load: Load, init: str)
         pass
 
 
+@pytest.mark.slower(keep=4)
 @pytest.mark.parametrize(
     "skipped",
     [
@@ -167,6 +168,7 @@ def test_skipped_change_of_a_topic_is_an_error(load: Load, skipped: str) -> None
 TOO_MANY = "for number in $(seq 20000); do echo $number; done"
 
 
+@pytest.mark.slower(keep=3)
 @pytest.mark.parametrize(
     "text",
     [
@@ -184,6 +186,7 @@ def test_change_that_another_skipped_command_prevents_is_an_error(load: Load, te
         pass
 
 
+@pytest.mark.slower(keep=2)
 @pytest.mark.parametrize(
     ("text", "topics"),
     [

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 from pathlib import Path
 
+import pytest
 import trio
 from confluent_kafka.admin import NewTopic
 from kafka.admin import KafkaAdminClient
@@ -25,6 +26,7 @@ async def force_controller_election(zookeeper: str) -> None:
         nursery.cancel_scope.cancel()
 
 
+@pytest.mark.slower
 def test_admin_clients_survive_controller_changes(tmp_path: Path) -> None:
     with ProcessCluster(tmp_path) as cluster:
         eventually(cluster.is_in_sync)

@@ -79,7 +79,7 @@ def create_topic(cluster: ProcessCluster) -> tuple[str, dict[str, str]]:
     return name, dict(zip(VICTIMS, (str(leader), str(follower), str(controller), ZOOKEEPER), strict=True))
 
 
-@pytest.mark.slower(keep=1)
+@pytest.mark.slower
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize(("victim", "fault"), ALL if MESSAGES else DEFAULT_CASES)
 def test_clients_continue_and_lose_nothing_during_a_fault(

@@ -156,6 +156,7 @@ def test_ryuk_removes_only_matching_objects_of_the_run(client: DockerClient, ups
     assert names(upstream) == FOREIGN | {"unlabelled"}
 
 
+@pytest.mark.slower(keep=1)
 def test_killed_run_is_cleaned_up_including_an_unfinished_request(upstream: Session) -> None:
     has_arrived, may_finish, has_finished = (threading.Event() for _ in range(3))
 

@@ -5,6 +5,7 @@ import pytest
 pytest_plugins = ["pytester"]
 
 
+@pytest.mark.slower(keep=1)
 @pytest.mark.parametrize("version", ["3.9", '"7.9.0"'])
 def test_marker_overrides_the_ini_option(pytester: pytest.Pytester, version: str) -> None:
     pytester.makeini(f"[pytest]\nkafka_emulate = {version}")

@@ -110,6 +110,7 @@ def run(pytester, monkeypatch):
     return run
 
 
+@pytest.mark.slower(keep=1)
 @pytest.mark.parametrize("order", ["patch, {}", "{}, patch"], ids=["patch-first", "broker-first"])
 @pytest.mark.parametrize("library", PATCHES)
 def test_patch_does_not_reach_the_broker(run, library, order):
@@ -131,6 +132,7 @@ def test_shared(application, kafka_broker, number):
 """
 
 
+@pytest.mark.slower
 @pytest.mark.parametrize(
     ("module", "plugin", "options"),
     [

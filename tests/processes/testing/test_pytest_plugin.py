@@ -147,6 +147,7 @@ def test_only_a_test_that_checks_nothing_fails_by_default(pytester: pytest.Pytes
     run(pytester, "-W", "ignore").assert_outcomes(passed=5, failed=1)
 
 
+@pytest.mark.slower
 def test_kafka_strict_and_filters_decide_which_mistakes_fail(pytester: pytest.Pytester) -> None:
     pytester.makepyfile(MISTAKES)
     run(pytester, "-o", "kafka_strict=false").assert_outcomes(passed=6, warnings=5)

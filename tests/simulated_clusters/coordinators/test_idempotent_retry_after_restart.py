@@ -30,6 +30,7 @@ async def send(client: Client, producer: Any, number: int, size: int = 10) -> in
     return int(row.base_offset)
 
 
+@pytest.mark.slower(keep=["10-True", "100000-False"])
 @pytest.mark.parametrize("is_killed", [True, False])
 @pytest.mark.parametrize("size", [10, 100_000])
 @in_world()

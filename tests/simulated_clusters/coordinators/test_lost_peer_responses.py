@@ -224,6 +224,17 @@ APIS = {
 }
 
 
+@pytest.mark.slower(
+    keep=[
+        "replication-LeaderAndIsr",
+        "replication-AlterPartition",
+        "replication-Fetch",
+        "log_comparison-OffsetForLeaderEpoch",
+        "forwarding-forwarded requests",
+        "transactions-WriteTxnMarkers",
+        "sharing-WriteShareGroupState",
+    ]
+)
 @pytest.mark.parametrize(("scenario", "api"), [(each, api) for each, apis in APIS.items() for api in apis])
 def test_scenario_has_the_same_result_with_lost_responses(scenario: Any, api: str) -> None:
     used = run_with_losses(scenario, api)

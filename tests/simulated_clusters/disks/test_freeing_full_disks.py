@@ -98,6 +98,7 @@ WAITS_FOR_THE_LEADER = pytest.mark.xfail(
 )
 
 
+@pytest.mark.slower(keep=2)
 @pytest.mark.parametrize(
     ("means", "limit_s"),
     [

@@ -242,6 +242,7 @@ async def test_replica_that_joins_the_isr_during_the_hang_takes_over(cluster, di
     await cluster.wait_until(lambda: cluster.isr("t") == {0, 1})
 
 
+@pytest.mark.slower(keep=1)
 @pytest.mark.parametrize("min_isr", ["1", "2"])
 @on_voting_cluster(SETTINGS)
 async def test_cluster_returns_after_all_its_disks_have_hung(cluster, disks, min_isr):

@@ -153,6 +153,7 @@ async def test_restarted_store_ends_no_session(cluster: Cluster) -> None:
     assert sessions(cluster) == before
 
 
+@pytest.mark.slower(keep=["killed-0", "killed-2", "stopped-1"])
 @pytest.mark.parametrize("victim", range(3))
 @pytest.mark.parametrize("is_killed", [True, False], ids=["killed", "stopped"])
 @on_voting_cluster()

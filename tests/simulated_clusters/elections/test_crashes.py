@@ -12,6 +12,7 @@ from tests.support.world.client import connect, consume, create_topic, produce
 TOPICS = ("t0", "t1", "t2")
 
 
+@pytest.mark.slower(keep=2)
 @pytest.mark.parametrize("seed", range(4))
 def test_acknowledged_records_survive_random_restarts(seed: int) -> None:
     """Three producers write during six runs of the broker, each of which ends in one of the three ways."""

@@ -16,6 +16,7 @@ from wire.messages.list_offsets import ListOffsetsPartition, ListOffsetsTopic
 SETTINGS = UNLIMITED_RETENTION | {"log.flush.interval.messages": "1"}
 
 
+@pytest.mark.slower(keep=2)
 @pytest.mark.parametrize("seed", range(6))
 @on_cluster(SETTINGS, delay_s=0.001)
 async def test_acknowledged_records_survive_a_power_cut_of_all_brokers(cluster: Cluster, seed: int) -> None:

@@ -91,6 +91,16 @@ async def assert_log_has_only_acknowledged(cluster, rows):
     assert await cluster.consume("t") == [b"%d" % number for number in range(len(rows) - 1)]
 
 
+@pytest.mark.slower(
+    keep=[
+        "0-election-1",
+        "0-reassignment--1",
+        "0-shutdown-1",
+        "0.8-election--1",
+        "0.8-reassignment-1",
+        "0.8-shutdown--1",
+    ]
+)
 @pytest.mark.parametrize("acks", [1, -1])
 @pytest.mark.parametrize("change", ["election", "reassignment", "shutdown"])
 @pytest.mark.parametrize("flush_s", [0, 0.8])

@@ -85,6 +85,7 @@ async def with_other_preferred_leader(cluster, is_controller=False):
     return leader, preferred
 
 
+@pytest.mark.slower(keep=1)
 @pytest.mark.parametrize("replicas", [1, 2])
 @on_cluster(SETTINGS, delay=slow_replication)
 async def test_reassignments_lose_and_duplicate_nothing(cluster, replicas):

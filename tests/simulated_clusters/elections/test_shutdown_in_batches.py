@@ -83,6 +83,7 @@ async def test_only_the_current_batch_stops_writes(cluster, requests, is_control
     assert "Shutting down: handing over 9 partitions" in caplog.text
 
 
+@pytest.mark.slower(keep=["0-0", "0.01-1", "0.04-0", "5-1"])
 @pytest.mark.parametrize("returning", [0, 1])
 @pytest.mark.parametrize("second_after_s", [0, 0.01, 0.04, 5])
 @on_cluster(SETTINGS, delay_s=0.001)

@@ -9,6 +9,7 @@ from pykbroker.testing.simulated.network import MemoryHost
 from tests.support.zk.simulated_ensemble import with_ensemble
 
 
+@pytest.mark.slower(keep=1)
 @pytest.mark.parametrize("handshake_s", [0, 1.5, 3])
 @with_ensemble()
 async def test_election_replaces_a_forgotten_connection(ensemble, handshake_s, monkeypatch):
@@ -28,6 +29,7 @@ async def test_election_replaces_a_forgotten_connection(ensemble, handshake_s, m
         await ensemble.roles(first, second)
 
 
+@pytest.mark.slower(keep=2)
 @pytest.mark.parametrize("outage_s", [30, 61, 62, 63, 64])
 @with_ensemble()
 async def test_quorum_is_reported_missing_and_returns_soon_after_an_outage(ensemble, outage_s):

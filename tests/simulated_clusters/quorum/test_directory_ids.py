@@ -58,6 +58,7 @@ async def check_waits_for(ensemble: Ensemble, current: Server) -> None:
     assert all("/acknowledged" in each.paths and each.is_member for each in await ensemble.roles())
 
 
+@pytest.mark.slower(keep=1)
 @pytest.mark.parametrize("index", range(3))
 @with_ensemble()
 async def test_restored_voter_forms_no_quorum_with_one_that_was_down(ensemble: Ensemble, index: int) -> None:
@@ -69,6 +70,7 @@ async def test_restored_voter_forms_no_quorum_with_one_that_was_down(ensemble: E
     await check_waits_for(ensemble, current)
 
 
+@pytest.mark.slower(keep=1)
 @pytest.mark.parametrize("index", range(3))
 @with_ensemble()
 async def test_replaced_disk_that_returns_forms_no_quorum_with_a_voter_that_was_down(
@@ -99,6 +101,7 @@ async def test_snapshot_from_before_a_peers_replacement_forms_no_quorum_with_it(
     await check_waits_for(ensemble, current)
 
 
+@pytest.mark.slower(keep=1)
 @pytest.mark.parametrize("index", range(3))
 @with_ensemble()
 async def test_newest_backup_wins_when_all_voters_are_restored(ensemble: Ensemble, index: int) -> None:

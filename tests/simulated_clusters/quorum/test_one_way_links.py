@@ -18,6 +18,15 @@ def stop_all(ensemble: Ensemble) -> None:
         server.timeouts = TIMEOUTS
 
 
+@pytest.mark.slower(
+    keep=[
+        "cannot accept-0-0",
+        "cannot accept-0-40",
+        "cannot accept-2-3",
+        "cannot connect-0-5.5",
+        "cannot connect-2-1",
+    ]
+)
 @pytest.mark.parametrize("pause_s", [0, 1, 3, 5.5, 40])
 @pytest.mark.parametrize("index", [0, 2])
 @pytest.mark.parametrize("fault", ["cannot accept", "cannot connect"])

@@ -243,6 +243,7 @@ async def test_cluster_id_that_a_server_learns_later_is_verified() -> None:
     assert verifier.own_identity() == OWN.encode()
 
 
+@pytest.mark.slower(keep=["132", "231", "111"])
 @pytest.mark.parametrize("hosts", ["132", "213", "231", "312", "321", "111", "333"])
 @with_ensemble()
 async def test_quorum_forms_after_stale_names_are_corrected(ensemble: Ensemble, hosts: str) -> None:

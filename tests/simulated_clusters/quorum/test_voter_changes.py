@@ -63,6 +63,7 @@ async def wait_for_obstacle(quorum, node, text):
 # -- normal changes
 
 
+@pytest.mark.slower(keep=3)
 @pytest.mark.parametrize(
     ("first", "second"),
     [
@@ -115,6 +116,7 @@ async def test_former_voter_that_is_interrupted_while_it_joins_asks_for_an_empty
     assert await quorum.settle((1, 2, 3, 4))
 
 
+@pytest.mark.slower(keep=1)
 @pytest.mark.parametrize("node", REPLACED)
 @on_quorum
 async def test_disk_is_replaced_right_after_a_change(quorum, node):
@@ -204,6 +206,7 @@ async def test_pending_change_can_be_taken_back(quorum):
     assert epochs(quorum, THREE) == before
 
 
+@pytest.mark.slower(keep=1)
 @pytest.mark.parametrize(
     ("settings", "message"),
     [
@@ -231,6 +234,7 @@ async def test_edit_that_removes_a_majority_stays_pending(quorum):
     assert "the settings remove 2" in quorum.nodes[1].change.obstacle
 
 
+@pytest.mark.slower(keep=["new voter"])
 @pytest.mark.parametrize("node", [2, 4], ids=["remaining voter", "new voter"])
 @on_quorum
 async def test_previous_voters_serve_while_a_full_disk_blocks_the_change(quorum, node):
@@ -273,6 +277,7 @@ async def test_restored_backup_does_not_count_as_a_remaining_voter(quorum):
     assert await quorum.settle(REPLACED)
 
 
+@pytest.mark.slower(keep=1)
 @pytest.mark.parametrize(
     "take", [copy_of, lambda node: node.host.disk.after_kill()], ids=["backup", "snapshot"]
 )
@@ -408,6 +413,7 @@ def test_change_completes_after_a_power_cut_before_each_file_operation(victim, c
     assert step > 20
 
 
+@pytest.mark.slower(keep=1)
 @pytest.mark.parametrize("step", [5, 20])
 def test_change_completes_after_a_power_cut(step):
     assert change_with_power_cut(2, step, cuts_all=True)

@@ -39,6 +39,7 @@ async def with_target_in_sync(cluster, *sources):
     return target
 
 
+@pytest.mark.slower(keep=1)
 @pytest.mark.parametrize("is_cancelled", [True, False], ids=["cancelled", "changed"])
 @on_cluster(SETTINGS, delay_s=0.001)
 async def test_only_replica_leads_again_after_its_move_is_taken_back(cluster, is_cancelled):
@@ -97,6 +98,7 @@ async def test_cancellation_does_not_elect_a_replica_that_has_lost_power(cluster
     await assert_readable(cluster, b"a", b"b")
 
 
+@pytest.mark.slower(keep=1)
 @pytest.mark.parametrize("is_cancelled", [True, False], ids=["cancelled", "changed"])
 @on_cluster(SETTINGS, brokers=5, delay_s=0.001, within_s=400)
 async def test_added_replica_stays_while_the_original_ones_have_just_lost_power(cluster, is_cancelled):

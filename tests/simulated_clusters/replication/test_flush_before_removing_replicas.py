@@ -39,6 +39,7 @@ async def with_two_records(cluster, survivor_role):
     return (leader, follower) if survivor_role == "leader" else (follower, leader)
 
 
+@pytest.mark.slower(keep=2)
 @pytest.mark.parametrize("role", ["leader", "follower", "controller"])
 @on_cluster(SETTINGS, delay_s=0.001)
 async def test_power_cut_after_the_reassignment_loses_nothing(cluster, monkeypatch, role):
@@ -116,6 +117,7 @@ async def test_steady_writes_continue_and_do_not_prevent_the_completion(cluster,
     assert results[:15] == [0] * 15
 
 
+@pytest.mark.slower(keep=1)
 @pytest.mark.parametrize("role", ["leader", "follower", "controller"])
 @on_cluster(SETTINGS, delay_s=0.001)
 async def test_slow_flush_does_not_keep_blocking_the_controller(cluster, monkeypatch, role):

@@ -30,6 +30,7 @@ async def create_topic_that_cannot_be_copied(cluster, *replicas):
     await trio.sleep(1)
 
 
+@pytest.mark.slower(keep=["False-False", "True-True"])
 @pytest.mark.parametrize("keeps_leader", [False, True])
 @pytest.mark.parametrize("is_controller", [False, True])
 @on_cluster(SETTINGS)

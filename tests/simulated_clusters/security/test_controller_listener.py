@@ -65,6 +65,7 @@ async def gets_response(nodes: VotingCluster, settings: Mapping[str, str], node:
     return False
 
 
+@pytest.mark.slower(keep=3)
 @pytest.mark.parametrize("security", SECURED)
 @on_voting_cluster(start=())
 async def test_secured_quorum_forms_and_survives_the_loss_of_its_leader(
@@ -82,6 +83,15 @@ async def test_secured_quorum_forms_and_survives_the_loss_of_its_leader(
     assert await can_read_metadata(nodes, SECURED[security])
 
 
+@pytest.mark.slower(
+    keep=[
+        "SSL-one voter",
+        "SASL_PLAINTEXT PLAIN-one voter",
+        "SASL_PLAINTEXT PLAIN-three voters",
+        "SASL_PLAINTEXT OAUTHBEARER-one voter",
+        "SASL_SSL SCRAM-one voter",
+    ]
+)
 @pytest.mark.parametrize("ids", [(0,), (0, 1, 2)], ids=["one voter", "three voters"])
 @pytest.mark.parametrize("security", SECURED)
 @on_voting_cluster(start=())
@@ -242,6 +252,7 @@ async def test_leftover_zookeeper_tls_does_not_add_a_second_tls_layer(nodes: Vot
     await nodes.wait_until(lambda: len(nodes.brokers[3].metadata.image.brokers) == 4)
 
 
+@pytest.mark.slower(keep=2)
 @pytest.mark.parametrize("mechanism", ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"])
 @on_voting_cluster(start=())
 async def test_quorum_forms_with_bitnamis_controller_user(nodes: VotingCluster, mechanism: str) -> None:

@@ -44,6 +44,7 @@ async def restart_all(nodes: VotingCluster, settings: dict[str, str]) -> None:
         await nodes.start(*NODES)
 
 
+@pytest.mark.slower(keep=1)
 @pytest.mark.parametrize("stored", [None, "changed"], ids=["removed", "changed"])
 @on_voting_cluster(scram("node", "first", 'node="first"'))
 async def test_cluster_restarts_after_its_stored_user_was_changed_or_removed(
@@ -98,6 +99,7 @@ def short_session_settings(mechanism: str) -> dict[str, str]:
     }
 
 
+@pytest.mark.slower(keep=1)
 @pytest.mark.parametrize("mechanism", ["PLAIN", SCRAM, "OAUTHBEARER"])
 @on_voting_cluster(start=())
 async def test_connections_between_nodes_outlast_their_sessions(

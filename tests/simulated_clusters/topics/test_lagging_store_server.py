@@ -11,6 +11,7 @@ from tests.support.world.voters import VotingCluster
 SETTINGS = {"cleanup.policy": "compact", "segment.bytes": "1000"}
 
 
+@pytest.mark.slower(keep=2)
 @pytest.mark.parametrize("seed", range(6))  # A broker may be connected to any voter.
 @in_world()
 async def test_new_topic_has_its_configs_on_a_broker_with_a_lagging_voter(

@@ -154,6 +154,7 @@ async def test_sasl_sessions_with_a_new_voter_are_renewed(
     assert not any("Stopped following" in each for each in caplog.messages)
 
 
+@pytest.mark.slower(keep=["in another order"])
 @pytest.mark.parametrize(
     "node_ids", [(0, 1, 2), (2, 0, 1)], ids=["in the order of the addresses", "in another order"]
 )

@@ -207,6 +207,7 @@ def leader_epoch(response: Any) -> int:
     return int(topic.partitions[0].leader_epoch)
 
 
+@pytest.mark.slower(keep=["True-False", "False-True"])
 @pytest.mark.parametrize("is_lost", [True, False])
 @pytest.mark.parametrize("stops", [True, False])
 @on_cluster(UNLIMITED_RETENTION)
@@ -413,6 +414,7 @@ async def test_backup_with_live_sessions_is_recovered(
     assert await cluster.consume("t") == [b"1"]
 
 
+@pytest.mark.slower(keep=1)
 @pytest.mark.parametrize("first", [0, 1])
 @on_cluster(UNLIMITED_RETENTION)
 async def test_machine_with_broker_and_metadata_is_restored_from_a_backup(

@@ -48,6 +48,7 @@ def assignments(cluster: Cluster) -> dict[str, list[set[int]]]:
     return {name: [{*each.replicas} for each in topic.partitions] for name, topic in topics.items()}
 
 
+@pytest.mark.slower(keep=["order0-True", "order2-False"])
 @pytest.mark.parametrize(
     ("order", "is_rolling"), [((0, 0, 1, 2), True), ((2, 1, 0), True), ((1, 0, 2), False)]
 )
@@ -93,6 +94,7 @@ async def test_log_that_comes_after_an_unclean_election_is_named_and_kept(cluste
     assert await cluster.consume("t") == [b"1", b"new"]
 
 
+@pytest.mark.slower(keep=1)
 @pytest.mark.parametrize("killed", [(0,), (0, 1, 2)])
 @on_cluster()
 async def test_longest_log_leads_if_a_metadata_recovery_is_in_progress(

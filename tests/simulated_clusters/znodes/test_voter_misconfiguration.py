@@ -137,6 +137,7 @@ async def change_voters(nodes: VotingCluster, *ids: int) -> None:
     await nodes.wait_for_voters(*ids)
 
 
+@pytest.mark.slower
 @on_voting_cluster()
 async def test_voters_can_be_added_replaced_and_removed(nodes: VotingCluster) -> None:
     await nodes.create_topic("t")

@@ -34,6 +34,17 @@ def without_missing(apis: dict[str, list[int]]) -> dict[str, list[int]]:
     return {name: [lowest[name], high] for name, (_, high) in apis.items() if lowest[name] <= high}
 
 
+@pytest.mark.slower(
+    keep=[
+        "2.8-zookeeper",
+        "3.3-kraft",
+        "3.6-zookeeper",
+        "3.9-kraft",
+        "3.9-zookeeper",
+        "4.0-kraft",
+        "4.4-kraft",
+    ]
+)
 @pytest.mark.parametrize("file", FILES, ids=lambda file: file.stem)
 def test_emulation_matches_the_recording(file: Path) -> None:
     recorded = json.loads(file.read_text())

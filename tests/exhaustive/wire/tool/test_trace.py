@@ -34,6 +34,7 @@ def own_bytes(piece: TraceNode) -> list[tuple[int, int]]:
     return spans + [span for inner in piece.children for span in own_bytes(inner)]
 
 
+@pytest.mark.slower(keep=40)
 @every_message
 def test_nodes_cover_every_byte_once_and_match_the_parser(message: Message, random: Random) -> None:
     for version in 2 * [*versions(message)]:
@@ -50,6 +51,7 @@ def test_nodes_cover_every_byte_once_and_match_the_parser(message: Message, rand
         assert struct_from_json(message, version, node_to_json(root), "body") == parsed
 
 
+@pytest.mark.slower(keep=40)
 @every_message
 def test_malformed_input_fails_at_the_same_field_and_byte_as_the_reference_parser(
     message: Message, random: Random
@@ -89,6 +91,7 @@ def normalize_path(path: str) -> str:
     return re.sub(r"\[\d+\]|\.?\(tagged fields\)", "", path)
 
 
+@pytest.mark.slower(keep=40)
 @every_message
 def test_json_round_trips_valid_and_corrupt_input(message: Message, random: Random) -> None:
     for version in 2 * [*versions(message)]:
