@@ -36,7 +36,7 @@ install_project() {
 
 install_programs() {
   install faketime chromium jq kcat tshark krb5kdc=krb5-kdc kadmin.local=krb5-admin-server kinit=krb5-user krb5-config=libkrb5-dev \
-    libsasl2-modules-gssapi-mit ip=iproute2 dot=graphviz c++=g++
+    libsasl2-modules-gssapi-mit ip=iproute2 c++=g++
   command -v promtool >/dev/null || unpack_promtool
   sh .ci/install_gssapi.sh .venv/bin/python
 }
