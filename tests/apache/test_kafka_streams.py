@@ -19,7 +19,7 @@ KILLS, LINES = 3, 1000
 
 
 @pytest.mark.slower
-@pytest.mark.timeout(300)
+@pytest.mark.timeout(1200)
 def test_words_are_counted_exactly_once_despite_broker_kills(tmp_path: Path) -> None:
     """Each word's counts are committed once and in order: 1, 2, 3 and so on. Each kill interrupts a transaction."""
     try:

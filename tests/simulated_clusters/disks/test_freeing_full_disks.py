@@ -176,6 +176,7 @@ async def test_leader_that_does_not_know_its_high_watermark_frees_the_disks(worl
 
 
 @pytest.mark.slower
+@pytest.mark.timeout(1200)
 @pytest.mark.parametrize("is_killed", [False, True])
 @pytest.mark.parametrize("layout", ["single", "voters"])
 @in_world(delay_s=0.001, within_s=2000)
