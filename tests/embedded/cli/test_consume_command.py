@@ -186,7 +186,7 @@ def assert_no_error(message: Message | None) -> None:
 
 
 def test_consumer_exits_when_its_output_pipe_closes(broker: Broker) -> None:
-    """As in `... | head -1`, when no further record arrives."""
+    """The command exits when its reader does, as in `... | head -1`, although no further record arrives."""
     broker.produce("orders", "a")
     program = [
         sys.executable,

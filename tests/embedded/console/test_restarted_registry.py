@@ -21,7 +21,7 @@ FIRST = {"topic": "t", "partition": 0, "offset": 0}
 
 @pytest.fixture
 def ports():
-    """Those of the broker and of its registry."""
+    """Return the ports of the broker and of its registry."""
     return free_port(), free_port()
 
 
