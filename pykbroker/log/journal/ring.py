@@ -31,6 +31,10 @@ FREE_SHARE = 8  # and this fraction of the free space.
 FILL_CHUNK_BYTES = 64 * 1024
 
 
+class FailedSyncError(OSError):
+    """The disk has failed to sync a round, so it may have lost other writes too."""
+
+
 class RingPosition(NamedTuple):
     """The place at which the round with this sequence number starts, or the unused space before it."""
 
@@ -48,7 +52,10 @@ class Round(NamedTuple):
 
     def write(self) -> None:
         self.file.pwritev([self.data], len(self.data), self.position)
-        self.file.fsync()
+        try:
+            self.file.fsync()
+        except OSError as error:
+            raise FailedSyncError(error.errno, error.strerror) from error
 
 
 class Checkpoint(NamedTuple):

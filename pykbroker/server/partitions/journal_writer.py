@@ -30,7 +30,7 @@ from pykbroker.base.program_log import get_logger
 from pykbroker.log.directories.log_dir import LogDir
 from pykbroker.log.flushing.journal_link import LINK_ID_BYTES, JournalEntry, JournalLink
 from pykbroker.log.journal import tails
-from pykbroker.log.journal.ring import Journal, Round
+from pykbroker.log.journal.ring import FailedSyncError, Journal, Round
 from pykbroker.log.journal.rounds import JOURNAL_ID_BYTES, MAX_ENTRY_OVERHEAD
 from pykbroker.log.log import Log
 from pykbroker.server.partitions.flush_status import Flushable
@@ -195,15 +195,16 @@ class JournalWriter:
         )
         self._active = None
         self._needs_checkpoint.set()
+        # A copy-on-write file system needs space even to overwrite. The records must stay readable and deletable.
+        fails_logs = isinstance(error, FailedSyncError) and error.errno not in OUT_OF_SPACE
         for partition, log, _, entry in failed:
-            # A copy-on-write file system needs space even to overwrite. The records must stay readable and deletable.
-            if error.errno in OUT_OF_SPACE or log is not partition.log:
-                partition.flush_status.is_requested = True
-                self._flusher.enqueue_job(partition)
-            else:
+            if fails_logs and log is partition.log:
                 log.fail(error)
                 partition.faults.record_write_failure(error)
                 self._flusher.fail(partition, error, entry.end_offset)
+            else:
+                partition.flush_status.is_requested = True
+                self._flusher.enqueue_job(partition)
 
     # Creating, checkpointing and deleting the journal
 

@@ -123,17 +123,23 @@ async def test_deleted_topic_does_not_keep_the_journal(cluster):
     assert not journal_files(cluster)
 
 
-def fail_rounds(monkeypatch, number):
-    def write(self):
-        raise failure(number)
+def fail_rounds(cluster, monkeypatch, call, number):
+    """Make a call to the journal's file fail, and none to any other file."""
+    journal_file = journal_of(cluster)._file
+    working = getattr(type(journal_file), call)
 
-    monkeypatch.setattr(ring.Round, "write", write)
+    def failing(file, *arguments):
+        if file is journal_file:
+            raise failure(number)
+        return working(file, *arguments)
+
+    monkeypatch.setattr(type(journal_file), call, failing)
 
 
 @on_one_broker
-async def test_failed_round_fails_its_logs_and_no_other(cluster, monkeypatch):
+async def test_failed_sync_of_a_round_fails_its_logs_and_no_other(cluster, monkeypatch):
     await start_journal(cluster)
-    fail_rounds(monkeypatch, errno.EIO)
+    fail_rounds(cluster, monkeypatch, "fsync", errno.EIO)
     codes = [(await cluster.send_batch(0, "t", batch_of(b"v"), index)).error_code for index in (0, 1, 0)]
     assert codes == [ErrorCode.KAFKA_STORAGE_ERROR, 0, ErrorCode.KAFKA_STORAGE_ERROR]
 
@@ -144,12 +150,21 @@ async def test_failed_round_fails_its_logs_and_no_other(cluster, monkeypatch):
     await cluster.wait_until(lambda: min(end_offsets(cluster), default=0) == 4)
 
 
+@pytest.mark.parametrize(
+    ("call", "number"), [("pwritev", errno.EIO), ("pwritev", errno.ENOSPC), ("fsync", errno.ENOSPC)]
+)
 @on_one_broker
-async def test_round_without_space_is_replaced_by_flushes(cluster, monkeypatch):
+async def test_round_that_is_not_written_or_lacks_space_is_replaced_by_flushes(
+    cluster, monkeypatch, call, number
+):
     await start_journal(cluster)
-    fail_rounds(monkeypatch, errno.ENOSPC)
+    fail_rounds(cluster, monkeypatch, call, number)
     assert await write_to_all(cluster) == {0}
     assert {each.log.recovery_point for each in cluster.partitions()} == {5}
+
+    cluster.kill(0, seeded_random(0))
+    await cluster.start(0)
+    await cluster.wait_until(lambda: end_offsets(cluster) == {5})
 
 
 @on_one_broker
