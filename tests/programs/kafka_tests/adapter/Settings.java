@@ -48,8 +48,10 @@ public final class Settings {
         Path home = Files.createTempDirectory("node");
         setRole(home);
         Plugins.replace(values);
-        // Kafka's tests identify the brokers on a PLAINTEXT controller listener with a principal builder.
-        if (!isBroker && node.hasAuthorizer()) values.merge("super.users", "User:ANONYMOUS", (a, b) -> a + ";" + b);
+        // Kafka's tests identify the brokers on a PLAINTEXT controller listener with a principal builder. No node accepts such a
+        // listener beside an authorizer that restricts anonymous clients.
+        boolean isControllerPlain = "PLAINTEXT".equals(protocols.get(config.controllerListenerNames().get(0)));
+        if (node.hasAuthorizer() && (!isBroker || isControllerPlain)) values.merge("super.users", "User:ANONYMOUS", (a, b) -> a + ";" + b);
         setListeners();
         setVoters();
         if (isBroker) copyClusterSettings();
