@@ -162,9 +162,31 @@ async def test_round_that_is_not_written_or_lacks_space_is_replaced_by_flushes(
     assert await write_to_all(cluster) == {0}
     assert {each.log.recovery_point for each in cluster.partitions()} == {5}
 
+
+@pytest.mark.parametrize("written_bytes", [50, JOURNAL_BYTES], ids=["torn", "complete"])
+@on_one_broker
+async def test_replay_of_a_round_whose_write_failed_loses_nothing(
+    cluster, monkeypatch, caplog, written_bytes
+):
+    await start_journal(cluster)
+
+    def write(round_):
+        data = round_.data[:written_bytes]
+        round_.file.pwritev([data], len(data), round_.position)
+        round_.file.fsync()
+        raise failure(errno.EIO)
+
+    monkeypatch.setattr(ring.Round, "write", write)
+    monkeypatch.setattr(
+        ring.Journal, "end_checkpoint", lambda journal, checkpoint: False
+    )  # This keeps the journal.
+    assert await write_to_all(cluster) == {0}
+    assert journal_files(cluster)
+
     cluster.kill(0, seeded_random(0))
     await cluster.start(0)
     await cluster.wait_until(lambda: end_offsets(cluster) == {5})
+    assert "damaged" not in caplog.text
 
 
 @on_one_broker
