@@ -190,12 +190,11 @@ class JournalWriter:
             self._flusher.schedule_start()
 
     def _fail_round(self, journal: Journal, failed: list[Tail], error: OSError) -> None:
-        logger.error(
-            "Cannot write to the journal %s, so each log is flushed on its own: %s", journal.path, error
-        )
+        logger.error("Cannot write to the journal %s, so it is no longer used: %s", journal.path, error)
         self._active = None
         self._needs_checkpoint.set()
-        # A copy-on-write file system needs space even to overwrite. The records must stay readable and deletable.
+        # Only a failed fsync can drop written data. A lack of space is exempt, because a copy-on-write file system needs
+        # space even to overwrite, and the records must stay readable and deletable.
         fails_logs = isinstance(error, FailedSyncError) and error.errno not in OUT_OF_SPACE
         for partition, log, _, entry in failed:
             if fails_logs and log is partition.log:

@@ -177,9 +177,8 @@ async def test_replay_of_a_round_whose_write_failed_loses_nothing(
         raise failure(errno.EIO)
 
     monkeypatch.setattr(ring.Round, "write", write)
-    monkeypatch.setattr(
-        ring.Journal, "end_checkpoint", lambda journal, checkpoint: False
-    )  # This keeps the journal.
+    # The journal stays until a checkpoint succeeds.
+    monkeypatch.setattr(ring.Journal, "end_checkpoint", lambda journal, checkpoint: False)
     assert await write_to_all(cluster) == {0}
     assert journal_files(cluster)
 
